@@ -1,6 +1,7 @@
 //! The agent's API, on a single port: HTTP/1.1 for Mesos tools and gRPC for new clients.
 
 mod browse;
+mod built_images;
 mod containers;
 mod delivered_files;
 mod encoding;
@@ -11,6 +12,7 @@ mod executor_service;
 mod files;
 mod images;
 mod images_grpc;
+mod kept_blobs;
 mod log_reader;
 mod logging;
 mod logs_grpc;
@@ -23,6 +25,7 @@ mod operator_grpc;
 mod read_threads;
 mod reader;
 mod routes;
+mod sandbox_layout;
 mod source;
 mod state;
 mod statistics;
@@ -31,7 +34,7 @@ mod virtual_path;
 mod volumes;
 
 use mezzo_access::ExecutorTokens;
-use mezzo_agent_images::Images;
+use mezzo_agent_images::{Images, KeptImages};
 use mezzo_http_server::{Budget, Charge, Limits};
 use mezzo_plugins::Monitor;
 use mezzo_proto::{Required, memory_of, v1};
@@ -75,6 +78,7 @@ pub(crate) struct Context {
     pub(crate) budget: Budget,
     pub(crate) files: Files,
     pub(crate) images: Images,
+    pub(crate) kept: KeptImages,
     pub(crate) plugins: Monitor,
     /// `None` in tests without a containerizer.
     pub(crate) volumes: Option<VolumeApi>,
@@ -119,6 +123,7 @@ impl Context {
             .unwrap();
         let dir = tempfile::tempdir().unwrap();
         let layout = mezzo_store::Layout::new("agent", 1, []);
+        let images = Images::new(mezzo_agent_images::ImagesConfig::new(missing_dir.to_owned()));
 
         Context {
             view,
@@ -127,7 +132,8 @@ impl Context {
             limits: Limits::new(8),
             budget: Budget::new(1 << 20),
             files,
-            images: Images::new(mezzo_agent_images::ImagesConfig::new(missing_dir.to_owned())),
+            kept: KeptImages::new(images.clone()),
+            images,
             volumes: None,
             containers: None,
             plugins: Monitor::default(),

@@ -459,7 +459,7 @@ impl PreparedAgent {
             plugins: Arc::clone(&self.plugins),
             hidden,
             volume_roots: VolumeRoot::all(&self.work_dir, &resources),
-            images: flags.images.config(&self.work_dir, &self.launcher),
+            images: flags.images.config(&self.work_dir, &self.launcher, &self.identity),
             allowed_host_paths: flags.images.allowed_host_paths.clone().unwrap_or_default(),
             volume_drivers: flags.images.drivers(),
             leaves_external_volumes: flags.is_resetting,

@@ -108,6 +108,7 @@ pub(crate) struct TaskLocation {
     /// The executor that owns the sandbox; the task's own id for a command task.
     pub(crate) executor: ExecutorId,
     pub(crate) container: Option<ContainerId>,
+    pub(crate) role: String,
     /// Tracks the task's stage; closed once the task is forgotten.
     pub(crate) stage: watch::Receiver<TaskStage>,
 }
@@ -290,6 +291,7 @@ impl View {
             task: task.clone(),
             executor: first.executor_id(),
             container: if has_sandbox { first.task.container.clone() } else { None },
+            role: first.role().to_owned(),
             stage: first.stage.subscribe(),
         }))
     }

@@ -110,6 +110,7 @@ impl ImagePreparer {
             credentials,
             owner: principal,
             role,
+            holders: image.holders,
             progress: None,
         };
 

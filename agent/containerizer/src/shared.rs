@@ -7,8 +7,9 @@ use std::{fs, io};
 
 use mezzo_agent_accounting::Grant;
 use mezzo_agent_container::ContainerEvent;
+use mezzo_agent_disk::Space;
 use mezzo_agent_fetcher::Fetcher;
-use mezzo_agent_images::Images;
+use mezzo_agent_images::{Images, ImagesConfig};
 use mezzo_agent_launcher::{CommandContext, read_context_file};
 use mezzo_telemetry::Counter;
 use mezzo_types::ContainerId;
@@ -153,7 +154,9 @@ impl Shared {
             "the containerizer is ready"
         );
 
-        let images = Images::new(config.images.clone());
+        let disk_reserve_bytes =
+            Space::of(&config.work_dir).map_or(0, |space| config.disks.reserve.amount(space).bytes);
+        let images = Images::new(ImagesConfig { disk_reserve_bytes, ..config.images.clone() });
         let unfetchable = unfetchable_paths(&config, is_confined);
         let accounts = Accounts::new(config.accounts.clone(), &cgroups);
         Ok(Shared {

@@ -4,10 +4,11 @@ use std::env::consts::ARCH;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use mezzo_access::Identity;
 use mezzo_restic::Source;
 
 /// Settings of [`Images`](crate::Images).
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone)]
 pub struct ImagesConfig {
     /// Directory of the store. Its file system must be usable as a lower layer of an overlay.
     pub directory: PathBuf,
@@ -33,6 +34,9 @@ pub struct ImagesConfig {
     /// Fraction of the file system, from 0 to 1, that garbage collection keeps free. Once less is
     /// free, it frees one and a half times as much, but spares [`Recent`](crate::Recent) data.
     pub disk_headroom: f64,
+    /// Free space below which the agent refuses tasks. Built images leave it free, because nothing
+    /// could collect them to end that refusal.
+    pub disk_reserve_bytes: u64,
     /// Time after their last use at which images and cached files are removed, even if the disk has
     /// room.
     pub max_age: Duration,
@@ -46,6 +50,9 @@ pub struct ImagesConfig {
     pub stall_timeout: Duration,
     /// Delay before the first retry of a request. It doubles with each further retry.
     pub retry_delay: Duration,
+    /// The certificate with which the agent downloads built images from other agents, and the CAs
+    /// of their certificates. A credential or token is never sent.
+    pub identity: Identity,
 }
 
 impl ImagesConfig {
@@ -67,12 +74,14 @@ impl ImagesConfig {
             backup_program: PathBuf::from("/usr/bin/mezzo-backup"),
             restic: Source::default(),
             disk_headroom: 0.2,
+            disk_reserve_bytes: 0,
             max_age: Duration::from_secs(30 * 24 * 3600),
             excluded_images: Vec::new(),
             allow_devices: false,
             architecture: architecture.to_owned(),
             stall_timeout: Duration::from_secs(60),
             retry_delay: Duration::from_millis(500),
+            identity: Identity::default(),
         }
     }
 

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
+use mezzo_builds::BuiltImage;
 use ring::digest::{Context, SHA256};
 use serde::{Deserialize, Serialize};
 
@@ -51,6 +52,12 @@ impl TryFrom<String> for Digest {
 
     fn try_from(text: String) -> Result<Digest, InvalidDigest> {
         text.parse()
+    }
+}
+
+impl From<&BuiltImage> for Digest {
+    fn from(image: &BuiltImage) -> Digest {
+        image.digest().parse().expect("the name of a built image has a valid digest")
     }
 }
 

@@ -72,6 +72,7 @@ impl Images {
     /// image is invalid, if the disk is still full after garbage collection, or if the tenant uses
     /// too many images.
     pub async fn pull(&self, request: PullRequest) -> Result<Image, PullError> {
+        let request = request.admit()?;
         let store = self.open_store().await?;
         let image = self.obtain(&store, &request).await?;
         let reader = Reader::of(&request.owner, &request.role);
@@ -107,6 +108,7 @@ impl Images {
         &self,
         request: PullRequest,
     ) -> Result<(Option<String>, ImageConfig), PullError> {
+        let request = request.admit()?;
         let role = top_level_role(&request.role).to_owned();
         let permit = self.0.resolutions.acquire(request.owner, role).await;
 
@@ -119,6 +121,7 @@ impl Images {
             always_pull: request.always_pull,
             access: Access::of(&request.role, request.credentials.as_deref()),
             credentials: request.credentials,
+            holders: request.holders,
         };
         let (digest, config) = with_permit(permit, Box::pin(pull.inspect())).await?;
         Ok((is_in_registry.then_some(digest), config))
@@ -274,6 +277,7 @@ impl Images {
             always_pull: request.always_pull,
             credentials: request.credentials.clone(),
             access,
+            holders: request.holders.clone(),
         };
         let role = top_level_role(&request.role);
         self.0.flights.join(pull, &request.owner, role, request.progress.clone()).await
@@ -298,7 +302,11 @@ impl Images {
         }
     }
 
-    async fn open_store(&self) -> Result<Arc<ImageStore>, StoreError> {
+    pub(crate) fn config(&self) -> &Arc<ImagesConfig> {
+        &self.0.config
+    }
+
+    pub(crate) async fn open_store(&self) -> Result<Arc<ImageStore>, StoreError> {
         if let Some(store) = self.0.store.get() {
             return Ok(store.clone());
         }
@@ -321,7 +329,7 @@ impl Images {
         Ok(self.0.store.get_or_init(|| Arc::new(store)))
     }
 
-    fn existing_store(&self) -> Result<Option<&Arc<ImageStore>>, StoreError> {
+    pub(crate) fn existing_store(&self) -> Result<Option<&Arc<ImageStore>>, StoreError> {
         let exists = self.0.store.get().is_some() || ImageStore::exists(&self.0.config.directory)?;
         if !exists {
             return Ok(None);

@@ -8,6 +8,7 @@
 //! - [`Images::collect`] and [`Images::prune`] remove data without a lease.
 //! - [`Images::cached_file`] caches files downloaded for tasks' URIs, with the same leases and
 //!   garbage collection.
+//! - [`KeptImages`] keeps the images that the cluster has built, and copies them between agents.
 //! - [`TarReader`] reads untrusted tar archives, also those of tasks' URIs.
 //!
 //! # Directory
@@ -17,6 +18,7 @@
 //! | `layers/N/` | An unpacked layer; `layers/0` is reserved for the containerizer's own layer |
 //! | `blobs/` | Downloads that are incomplete or not unpacked yet |
 //! | `files/N` | A cached file |
+//! | `kept/` | The blobs and records of built images, which garbage collection never removes |
 //! | `programs/` | restic, for the image `builtin://backup` |
 //!
 //! Data is synced before its record is written, and data without a record is deleted when the store
@@ -32,13 +34,15 @@
 //! - A stored layer is reused without a download only if the same registry host once delivered the
 //!   same blob, and now confirms that the requester may read that blob. Any other source must
 //!   deliver the content.
+//! - A built image is served only to its own role. A blob that a role has delivered is reused only
+//!   for that role.
 //! - A layer enters the store only after its content matched its diff ID, so no source can poison
 //!   the cache.
 //!
 //! # Modules
 //! - Names and documents: `reference`, `digest`, `manifest`, `image_config`, `users`.
 //! - Sources: `registry`, `local`, `appc`, `builtin`, `lookups` (of host names).
-//! - Work: `pull`, `unpack`, `store`.
+//! - Work: `pull`, `unpack`, `store`, `kept`.
 
 mod appc;
 mod budget;
@@ -48,6 +52,7 @@ mod digest;
 mod image;
 mod image_config;
 mod images;
+mod kept;
 mod local;
 mod lookups;
 mod manifest;
@@ -65,6 +70,7 @@ pub use config::ImagesConfig;
 pub use image::Image;
 pub use image_config::{HealthConfig, ImageConfig};
 pub use images::Images;
+pub use kept::{BlobId, BlobReader, KeepError, KeepRequest, KeptImage, KeptImages, Layout};
 pub use local::LocalError;
 pub use lookups::{LookupLimits, NameResolver};
 pub use manifest::ManifestError;
@@ -72,7 +78,7 @@ pub use mezzo_restic::Source as ResticSource;
 pub use mezzo_tls::https_config;
 pub use pull::{Progress, PullError, PullRequest};
 pub use reference::{Reference, ReferenceError};
-pub use registry::{CredentialsError, HostsError, RegistryError, RegistryFault};
+pub use registry::{CredentialsError, HolderError, HostsError, RegistryError, RegistryFault};
 pub use store::{
     CacheError, CachedFile, ImageSummary, PruneSummary, Recent, RemoveError, StoreError,
 };

@@ -42,6 +42,7 @@ pub(crate) struct Pull {
     pub(crate) always_pull: bool,
     pub(crate) credentials: Option<Vec<u8>>,
     pub(crate) access: Access,
+    pub(crate) holders: Vec<String>,
 }
 
 impl Pull {

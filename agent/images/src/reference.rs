@@ -4,6 +4,7 @@ use std::fmt;
 use std::net::Ipv6Addr;
 use std::str::FromStr;
 
+use mezzo_builds::BuiltImage;
 use mezzo_types::{DOCKER_HUB, normalize_registry_host, split_registry_host};
 
 use crate::appc::{self, AppcName};
@@ -22,6 +23,7 @@ const TAG_MAX: usize = 128;
 /// The name of an image, in one of these forms:
 ///
 /// - `[docker://][HOST[:PORT]/]REPOSITORY[:TAG][@DIGEST]`
+/// - `mezzo://ROLE/NAME@DIGEST`
 /// - `oci:/DIRECTORY[:TAG][@DIGEST]`
 /// - `oci-archive:/FILE[:TAG][@DIGEST]`
 /// - `docker-archive:/FILE[:NAME:TAG][@DIGEST]`
@@ -46,6 +48,7 @@ pub(crate) enum Location {
     Local { format: LocalFormat, path: String },
     Appc(AppcName),
     Builtin(Builtin),
+    Built(BuiltImage),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -101,6 +104,8 @@ pub(crate) enum Rule {
     AppcLabel,
     #[error("the id must be 'sha512-' followed by 128 lowercase hexadecimal digits")]
     AppcId,
+    #[error("write mezzo://ROLE/NAME@sha256:HEX, as `mezzo images build` prints it")]
+    Built,
 }
 
 impl Reference {
@@ -114,7 +119,20 @@ impl Reference {
         self
     }
 
+    /// Returns the name of an image that the cluster has built.
+    pub(crate) fn built(&self) -> Option<&BuiltImage> {
+        match &self.location {
+            Location::Built(image) => Some(image),
+            _ => None,
+        }
+    }
+
     fn parse(text: &str) -> Result<Reference, Rule> {
+        if text.starts_with(BuiltImage::SCHEME) {
+            let image: BuiltImage = text.parse().map_err(|_| Rule::Built)?;
+            let digest = Some(Digest::from(&image));
+            return Ok(Reference { location: Location::Built(image), tag: None, digest });
+        }
         if text.len() > REFERENCE_MAX || text.contains(char::is_control) {
             return Err(Rule::Text);
         }
@@ -180,7 +198,8 @@ impl Location {
     }
 }
 
-fn is_host(address: &str) -> bool {
+/// Returns whether `address` is `HOST` or `HOST:PORT`.
+pub(crate) fn is_host(address: &str) -> bool {
     let (host, port) = match address.rsplit_once(':') {
         Some((host, port)) if !port.ends_with(']') => (host, Some(port)),
         _ => (address, None),
@@ -223,6 +242,9 @@ impl fmt::Display for Location {
         let name = match self {
             Location::Appc(name) => return name.fmt(f),
             Location::Builtin(image) => return f.write_str(image.reference()),
+            Location::Built(image) => {
+                return write!(f, "{}{}/{}", BuiltImage::SCHEME, image.role(), image.name());
+            }
             Location::Local { format, path } => return write!(f, "{}{path}", format.prefix()),
             Location::Registry { host, repository } => &format!("{host}/{repository}"),
             Location::DefaultRegistry { repository } => repository,

@@ -1,7 +1,7 @@
 //! A client for the pull side of the OCI distribution protocol.
 //!
-//! - Where to ask: `hosts` (the operator's mirrors and certificates), `attempts` (order and
-//!   retries).
+//! - Where to ask: `hosts` (the operator's mirrors and certificates), `holders` (the agents that
+//!   keep a built image), `attempts` (order and retries).
 //! - Requests: `endpoint` (redirects), `download` (resumable blobs).
 //! - Authentication: `challenge`, `login`, `credentials`, `helper`.
 
@@ -12,18 +12,21 @@ mod download;
 mod endpoint;
 mod error;
 mod helper;
+mod holders;
 mod hosts;
 mod login;
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use mezzo_builds::BuiltImage;
 use reqwest::Method;
 use reqwest::header::{ACCEPT, HeaderMap, HeaderValue};
 
 pub(crate) use download::CHUNKS_AHEAD;
 pub(crate) use endpoint::client_builder;
 pub use error::{CredentialsError, HostsError, RegistryError, RegistryFault};
+pub use holders::HolderError;
 
 use crate::config::ImagesConfig;
 use crate::digest::Digest;
@@ -46,6 +49,8 @@ const DIGEST_HEADER: &str = "docker-content-digest";
 
 /// Maximum number of retries in [`resolve`], whose callers have alternatives to waiting.
 const RESOLVE_RETRIES_MAX: u32 = 1;
+/// Maximum number of retries at the holders of a built image. Each retry asks all holders.
+const HOLDER_RETRIES_MAX: u32 = 2;
 /// Maximum time for which a launch waits for [`resolve`] although its image is on the disk.
 pub(crate) const RESOLVE_WAIT: Duration = Duration::from_secs(3);
 
@@ -75,6 +80,8 @@ pub(crate) struct Repository {
     host: String,
     /// The mirrors, then the registry itself.
     endpoints: Vec<Endpoint>,
+    /// True if the endpoints are instead the agents that keep a built image, in no special order.
+    has_holders: bool,
     reporter: Reporter,
     retries_max: u32,
 }
@@ -92,7 +99,26 @@ impl Repository {
         let endpoint = |settings| Endpoint::new(settings, name, &keychain, config.stall_timeout);
         let endpoints = hosts::load(&config, &host)?.into_iter().map(endpoint);
         let endpoints = endpoints.collect::<Result<_, _>>()?;
-        Ok(Repository { config, host, endpoints, reporter, retries_max: RETRIES_MAX })
+        let retries_max = RETRIES_MAX;
+        Ok(Repository { config, host, endpoints, has_holders: false, reporter, retries_max })
+    }
+
+    /// Returns the client for the built images of `role` at `holders`. Makes no request.
+    pub(crate) fn of_holders(
+        config: Arc<ImagesConfig>,
+        role: &str,
+        holders: &[String],
+        reporter: Reporter,
+    ) -> Result<Repository, PullError> {
+        Ok(Repository {
+            endpoints: holders::endpoints(&config, role, holders)?,
+            config,
+            // Downloads and verified layers are shared by host, and so only within the role.
+            host: format!("{}{role}", BuiltImage::SCHEME),
+            has_holders: true,
+            reporter,
+            retries_max: HOLDER_RETRIES_MAX,
+        })
     }
 
     pub(crate) fn host(&self) -> &str {

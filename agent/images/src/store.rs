@@ -35,19 +35,23 @@ pub(crate) use blobs::{Blob, BlobFile, Origin};
 pub use catalog::ImageSummary;
 pub(crate) use catalog::{Access, Reader};
 pub use collection::PruneSummary;
+pub(crate) use error::is_disk_full;
 pub use error::{CacheError, RemoveError, StoreError};
 pub use files::CachedFile;
 pub(crate) use layers::Layer;
-pub(crate) use paths::{LAYERS_DIR, Space};
+pub(crate) use paths::{LAYERS_DIR, Space, delete, list_directory, sync_directory};
 pub use retention::Recent;
 pub(crate) use space_guard::SpaceGuard;
 
+use crate::kept::KeptStore;
 use crate::reference::Reference;
 use index::Index;
 use paths::Paths;
 use retention::Retention;
 
 pub(crate) struct ImageStore {
+    /// The built images. They share the disk, and the lock that keeps other processes out.
+    pub(crate) kept: KeptStore,
     paths: Paths,
     records: Store,
     index: Mutex<Index>,
@@ -62,6 +66,8 @@ pub(crate) struct ImageStore {
     /// Generates the numbers in the file names of blobs and cached files.
     file_numbers: Counter,
     retention: Retention,
+    /// See [`ImagesConfig::disk_reserve_bytes`](crate::ImagesConfig::disk_reserve_bytes).
+    disk_reserve_bytes: u64,
     opened_at: Instant,
     excluded: Vec<Reference>,
 }

@@ -303,7 +303,7 @@ impl Files {
             .dropped_output(&container, path.trim_start_matches("./"))
     }
 
-    fn sandbox(&self, location: &TaskLocation) -> Result<PathBuf, FileError> {
+    pub(super) fn sandbox(&self, location: &TaskLocation) -> Result<PathBuf, FileError> {
         let no_sandbox = || FileError::NoSandbox { task: location.task.clone() };
         let container = location.container.clone().ok_or_else(no_sandbox)?;
         let executor = &location.executor;

@@ -57,6 +57,7 @@ pub(super) fn pull(
         credentials: None,
         owner: caller.name().unwrap_or_default().to_owned(),
         role: String::new(),
+        holders: Vec::new(),
         progress: Some(progress),
     };
 

@@ -7,6 +7,7 @@ use http::{Method, StatusCode, header};
 use mezzo_access::{Caller, known_endpoint};
 use mezzo_authorization::Action;
 use mezzo_http_server::{SMALL_MESSAGE_BYTES, attach_messages, detach_messages};
+use mezzo_proto::v1::agent::built_images_server::BuiltImagesServer;
 use mezzo_proto::v1::agent::images_server::ImagesServer;
 use mezzo_proto::v1::agent::logs_server::LogsServer;
 use mezzo_proto::v1::agent::operator_server::OperatorServer;
@@ -21,8 +22,9 @@ use super::executor_service::ExecutorService;
 use super::metrics::scrape;
 use super::statistics::run_blocking;
 use super::{
-    Context, MAX_MESSAGE_BYTES, accept_executor_tokens, browse, executor_grpc, executor_http,
-    images_grpc, logging, logs_grpc, operator, operator_grpc, state, statistics,
+    Context, MAX_MESSAGE_BYTES, accept_executor_tokens, browse, built_images, executor_grpc,
+    executor_http, images_grpc, kept_blobs, logging, logs_grpc, operator, operator_grpc, state,
+    statistics,
 };
 
 /// Endpoints that need the `get_endpoints` permission: the same as in Mesos, plus the Prometheus
@@ -71,10 +73,15 @@ pub(crate) async fn router(context: Context) -> Result<axum::Router, RoutesError
     let executor = ExecutorService::new(executor_grpc::Api::new(context.clone()));
     health.set_serving::<ExecutorService>().await;
     let images = ImagesServer::new(images_grpc::Api(context.images.clone()));
+    let built_images = BuiltImagesServer::new(built_images::Api {
+        kept: context.kept.clone(),
+        files: context.files.clone(),
+    });
     let logs = LogsServer::new(logs_grpc::Api(context.clone()));
 
     let mut routes = tonic::service::Routes::new(operator)
         .add_service(images)
+        .add_service(built_images.max_decoding_message_size(SMALL_MESSAGE_BYTES))
         .add_service(logs)
         .add_service(executor)
         .add_service(reflection)
@@ -164,6 +171,10 @@ async fn dispatch(State(context): State<Context>, request: Request) -> Response 
             other => not_allowed(other),
         },
         _ if is_under(path, "/files") => browse::handle(&context.files, &caller, path, query).await,
+        _ if is_under(path, "/v2") && matches!(*request.method(), Method::GET | Method::HEAD) => {
+            let headers = request.into_parts().0.headers;
+            kept_blobs::serve(&context, &caller, path, &headers).await.into_response()
+        }
         _ => {
             let message = format!(
                 "no endpoint at '{}'; this is a Mezzo agent: try GET /state, /health or /metrics\n",

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use mezzo_access::Identity;
 use mezzo_agent_containerizer::IMAGES;
 use mezzo_agent_containerizer::volumes::{AllowedHostPaths, VolumeDrivers, VolumeDriversError};
 use mezzo_agent_images::{ImagesConfig, Reference, ResticSource};
@@ -136,7 +137,12 @@ impl ImageFlags {
         file.drivers.mount_directories().chain([file.path.clone()]).collect()
     }
 
-    pub(crate) fn config(&self, work_dir: &Path, launcher: &Path) -> ImagesConfig {
+    pub(crate) fn config(
+        &self,
+        work_dir: &Path,
+        launcher: &Path,
+        identity: &Identity,
+    ) -> ImagesConfig {
         let default = ImagesConfig::new(work_dir.join(IMAGES));
         ImagesConfig {
             default_registry: self
@@ -153,6 +159,7 @@ impl ImageFlags {
             disk_headroom: self.image_disk_headroom,
             max_age: self.image_max_age,
             excluded_images: self.excluded_images.clone(),
+            identity: identity.clone(),
             ..default
         }
     }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use axum::Router;
 use mezzo_access::{Acceptor, Caller};
+use mezzo_agent_images::KeptImages;
 use mezzo_enrollment::with_users;
 use mezzo_http_server::{
     Budget, ConnectionLimiter, Limits, MEMORY_BYTES, Share, connection_limit_for, raise_open_files,
@@ -65,6 +66,7 @@ impl ApiServer {
             metrics: metrics.clone(),
             files,
             images: containers.images().clone(),
+            kept: KeptImages::new(containers.images().clone()),
             plugins: prepared.plugin_monitor.clone(),
             volumes: Some(VolumeApi::new(Arc::clone(containers.disks()), volumes.storage())),
             executors,

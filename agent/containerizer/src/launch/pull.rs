@@ -84,6 +84,7 @@ async fn pull(
         credentials: credentials(services, spec, image).await?,
         owner: spec.framework.principal.clone().unwrap_or_else(|| spec.framework_id.to_string()),
         role: spec.role(),
+        holders: image.holders.clone(),
         progress: None,
     };
     let error = match pull_with_reports(services, spec, request.clone()).await {

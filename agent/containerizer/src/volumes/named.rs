@@ -20,7 +20,7 @@ const STAGING: &str = ".staging";
 pub(crate) const NAMED: &str = "volumes/named";
 
 /// Returns the path of a named volume, which need not exist.
-pub(crate) fn named_path(work_dir: &Path, role: &str, name: &str) -> PathBuf {
+pub fn named_path(work_dir: &Path, role: &str, name: &str) -> PathBuf {
     work_dir.join(NAMED).join(role.replace('/', " ")).join(name)
 }
 

@@ -1,6 +1,5 @@
 //! Errors of a pull.
 
-use std::io::{self, ErrorKind};
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -8,8 +7,8 @@ use crate::appc::AppcError;
 use crate::builtin::BuiltinError;
 use crate::local::LocalError;
 use crate::manifest::ManifestError;
-use crate::registry::{HostsError, RegistryError, RegistryFault};
-use crate::store::StoreError;
+use crate::registry::{HolderError, HostsError, RegistryError, RegistryFault};
+use crate::store::{StoreError, is_disk_full};
 use crate::unpack::UnpackError;
 
 const MIB: u64 = 1 << 20;
@@ -23,6 +22,15 @@ pub enum PullError {
 
     #[error(transparent)]
     Hosts(#[from] HostsError),
+
+    #[error(transparent)]
+    Holder(#[from] HolderError),
+
+    #[error(
+        "the image belongs to the role '{role}', and only tasks of that role can use it; build the \
+         image in your own role"
+    )]
+    ForeignImage { role: String },
 
     #[error(transparent)]
     Local(#[from] LocalError),
@@ -74,13 +82,19 @@ impl PullError {
     /// Returns whether the same request may succeed later without any change, because the network
     /// failed.
     pub fn is_transient(&self) -> bool {
-        matches!(self, PullError::Registry(error) if error.fault.is_transient())
+        match self {
+            PullError::Registry(error) => error.fault.is_transient(),
+            PullError::Holder(error) => error.is_transient(),
+            _ => false,
+        }
     }
 
-    /// Returns whether the registry has denied the login, or lacks the image. Another agent would
-    /// get the same answer.
+    /// Returns whether the image is denied to the requester, or its registry lacks it. Another
+    /// agent would give the same answer.
     pub fn is_refusal(&self) -> bool {
-        let PullError::Registry(error) = self else { return false };
+        let PullError::Registry(error) = self else {
+            return matches!(self, PullError::ForeignImage { .. });
+        };
         matches!(
             error.fault,
             RegistryFault::LoginRequired
@@ -103,17 +117,15 @@ impl PullError {
             )
     }
 
-    pub(super) fn is_disk_full(&self) -> bool {
-        let is_full = |error: &io::Error| {
-            matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded)
-        };
+    pub(crate) fn is_disk_full(&self) -> bool {
         match self {
             PullError::DiskFull { .. } => true,
-            PullError::Store(StoreError::Io { source, .. }) => is_full(source),
+            PullError::Store(StoreError::Io { source, .. }) => is_disk_full(source),
             PullError::Layer { source, .. } => {
                 matches!(
                     &**source,
-                    UnpackError::Entry { source, .. } | UnpackError::Read(source) if is_full(source)
+                    UnpackError::Entry { source, .. } | UnpackError::Read(source)
+                        if is_disk_full(source)
                 )
             }
             _ => false,

@@ -15,6 +15,7 @@ use super::{Pull, PullError, Reporter};
 use crate::appc::ROOTFS;
 use crate::digest::Digest;
 use crate::image_config::LayerIds;
+use crate::kept::BlobId;
 use crate::local::{LocalFile, LocalFiles, LocalLayer};
 use crate::store::{Blob, ImageStore, Layer, Origin, SpaceGuard, StoreError};
 use crate::sync::blocking;
@@ -43,7 +44,12 @@ enum Input {
     Appc {
         archive: LocalFile,
     },
-    /// The layer is already stored, and the registry has confirmed that the requester may read it.
+    /// The agent's own copy of a built image's layer, which has matched its digest.
+    Kept {
+        file: File,
+        origin: Origin,
+    },
+    /// The layer is already stored, and the requester may read it.
     Stored {
         layer: Arc<Layer>,
     },
@@ -109,7 +115,7 @@ impl<'a> Pipeline<'a> {
     }
 
     /// Downloads the blob of a layer. Skips the download if the layer is already stored and the
-    /// registry confirms that the requester may read the blob.
+    /// requester may read the blob, or if this agent keeps the blob.
     async fn fetch(&self, step: &Step, input: Input) -> Result<Input, PullError> {
         let (
             LayerSource::Registry { repository, blob: descriptor, .. },
@@ -120,10 +126,23 @@ impl<'a> Pipeline<'a> {
         };
 
         let mut meter = self.reporter.meter();
+        let built = self.pull.reference.built();
         if let Some(layer) = self.pull.store.layer_from(step.ids.chain_id, *origin) {
-            repository.check_access(descriptor).await?;
+            // The origin of a built image's layer includes the role, which has thus had the blob.
+            if built.is_none() {
+                repository.check_access(descriptor).await?;
+            }
             meter.advance_to(descriptor.size);
             return Ok(Input::Stored { layer });
+        }
+
+        if let Some(image) = built {
+            let kept = self.pull.store.kept.blobs().clone();
+            let id = BlobId::new(image.role(), descriptor.digest);
+            if let Some(file) = blocking(move || kept.open_verified(id)).await {
+                meter.advance_to(descriptor.size);
+                return Ok(Input::Kept { file, origin: *origin });
+            }
         }
 
         repository.download(descriptor, &self.pull.store, blob, &mut meter).await?;
@@ -152,6 +171,9 @@ impl<'a> Pipeline<'a> {
             layers.push(match input.await.map_err(|_| PullError::Interrupted)? {
                 Input::Stored { layer } => layer,
                 Input::Download { blob, origin } => job.unpack_download(blob, origin).await?,
+                Input::Kept { file, origin } => {
+                    blocking(move || job.unpack_kept(file, origin)).await?
+                }
                 Input::Appc { archive } => {
                     self.reporter.meter().advance_to(step.size());
                     blocking(move || job.run(archive, None)).await?
@@ -190,6 +212,12 @@ impl UnpackJob {
             Ok(layer)
         })
         .await
+    }
+
+    fn unpack_kept(self, file: File, origin: Origin) -> Result<Arc<Layer>, PullError> {
+        let layer = self.run(file, None)?;
+        self.store.add_origin(&layer, origin);
+        Ok(layer)
     }
 
     fn unpack_local(self, files: &LocalFiles, layer: &LocalLayer) -> Result<Arc<Layer>, PullError> {

@@ -44,7 +44,7 @@ impl Reporter {
         self.0.send_modify(|progress| progress.retrying_because = reason);
     }
 
-    pub(super) fn meter(&self) -> Meter<'_> {
+    pub(crate) fn meter(&self) -> Meter<'_> {
         Meter { reporter: self, counted: 0 }
     }
 }

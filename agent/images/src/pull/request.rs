@@ -4,7 +4,7 @@ use std::fmt;
 
 use tokio::sync::watch;
 
-use super::Progress;
+use super::{Progress, PullError};
 use crate::reference::Reference;
 
 /// The argument of [`Images::pull`](crate::Images::pull).
@@ -22,7 +22,10 @@ pub struct PullRequest {
     pub owner: String,
     /// The role that makes the request. Its top-level role gets only a part of the owner's limits.
     /// The cache serves an image that was pulled with `credentials` only to the same role.
+    /// A built image must belong to this role.
     pub role: String,
+    /// The agents that keep a built image, as `HOST:PORT`. They are not trusted.
+    pub holders: Vec<String>,
     /// Receives progress updates, at most ten per second. No updates are sent if the image is
     /// already cached.
     pub progress: Option<watch::Sender<Progress>>,
@@ -38,8 +41,21 @@ impl PullRequest {
             credentials: None,
             owner: String::new(),
             role: String::new(),
+            holders: Vec::new(),
             progress: None,
         }
+    }
+
+    /// Refuses the built image of another role. This must precede every use of a cache or of a
+    /// holder, because they give a built image to every request that names it.
+    pub(crate) fn admit(self) -> Result<PullRequest, PullError> {
+        let Some(image) = self.reference.built() else { return Ok(self) };
+        if image.role() != self.role {
+            return Err(PullError::ForeignImage { role: image.role().to_owned() });
+        }
+
+        // A built image never changes, so its cached form serves all requests of its role.
+        Ok(PullRequest { always_pull: false, credentials: None, ..self })
     }
 }
 
@@ -51,6 +67,7 @@ impl fmt::Debug for PullRequest {
             .field("has_credentials", &self.credentials.is_some())
             .field("owner", &self.owner)
             .field("role", &self.role)
+            .field("holders", &self.holders)
             .finish_non_exhaustive()
     }
 }

@@ -3,12 +3,15 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use mezzo_builds::BuiltImage;
+
 use super::{Pull, PullError, Reporter};
 use crate::appc::AppcImage;
 use crate::builtin::Recipe;
 use crate::config::ImagesConfig;
 use crate::digest::Digest;
 use crate::image_config::{ImageConfig, LayerIds};
+use crate::kept::Documents;
 use crate::local::{LocalFile, LocalFiles, LocalImage, LocalLayer};
 use crate::manifest::{Descriptor, INDEX_DEPTH_MAX, Manifest, ManifestError, Platform};
 use crate::reference::{DEFAULT_TAG, Location};
@@ -19,10 +22,19 @@ use crate::sync::blocking;
 /// The registry or the local files from which an image is pulled. The image's manifest has already
 /// been looked up.
 pub(super) enum Source {
-    Registry { repository: Arc<Repository>, manifest: Vec<u8> },
+    Registry {
+        repository: Arc<Repository>,
+        manifest: Vec<u8>,
+    },
     Local(LocalImage),
     Appc(AppcImage),
     Builtin(Recipe),
+    /// The name has the digest, so the manifest is read only for the plan.
+    Built {
+        image: BuiltImage,
+        store: Arc<ImageStore>,
+        holders: Arc<Repository>,
+    },
 }
 
 /// The configuration and the list of layers of an image that is not stored yet.
@@ -72,6 +84,10 @@ impl Source {
             }
             Location::Appc(name) => Ok(Source::Appc(AppcImage::open(pull, &name).await?)),
             Location::Builtin(image) => Ok(Source::Builtin(image.open(&config).await?)),
+            Location::Built(image) => {
+                let holders = Repository::of_holders(config, image.role(), &pull.holders, reporter);
+                Ok(Source::Built { holders: Arc::new(holders?), store: pull.store.clone(), image })
+            }
             Location::Local { format, path } => {
                 let open = move || LocalImage::open(&config, format, Path::new(&path), &reference);
                 Ok(Source::Local(blocking(open).await?))
@@ -85,20 +101,21 @@ impl Source {
             Source::Local(image) => image.digest,
             Source::Appc(image) => image.ids.diff_id,
             Source::Builtin(recipe) => recipe.digest,
+            Source::Built { image, .. } => image.into(),
         }
     }
 
     pub(super) async fn plan(self, config: &ImagesConfig) -> Result<PullPlan, PullError> {
-        let platform = Platform::linux(&config.architecture);
+        let mut platform = Platform::linux(&config.architecture);
         let (document, sources) = match self {
             Source::Registry { repository, manifest } => {
                 let (config, layers) = select_manifest(&repository, manifest, &platform).await?;
-                let source = |blob| LayerSource::Registry {
-                    origin: Origin::new(repository.host(), &blob),
-                    repository: repository.clone(),
-                    blob,
-                };
-                (repository.document(&config).await?, layers.into_iter().map(source).collect())
+                (repository.document(&config).await?, LayerSource::downloads(&repository, &layers))
+            }
+            Source::Built { image, store, holders } => {
+                let documents = Documents::fetch(&image, store.kept.blobs(), &holders).await?;
+                platform = documents.platform().clone();
+                (documents.config().to_vec(), LayerSource::downloads(&holders, documents.layers()))
             }
             Source::Appc(image) => return Ok(PullPlan::of_archive(image)),
             Source::Builtin(recipe) => {
@@ -133,6 +150,17 @@ async fn select_manifest(
         }
     }
     Err(ManifestError::NESTED_TOO_DEEPLY.into())
+}
+
+impl LayerSource {
+    fn downloads(repository: &Arc<Repository>, layers: &[Descriptor]) -> Vec<LayerSource> {
+        let source = |blob: &Descriptor| LayerSource::Registry {
+            origin: Origin::new(repository.host(), blob),
+            repository: repository.clone(),
+            blob: blob.clone(),
+        };
+        layers.iter().map(source).collect()
+    }
 }
 
 impl PullPlan {

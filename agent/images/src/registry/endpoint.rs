@@ -33,6 +33,8 @@ pub(super) struct Endpoint {
     /// True if the server turned out not to use TLS.
     uses_http: AtomicBool,
     is_unreachable: AtomicBool,
+    /// True for an agent, which may neither redirect a request nor ask for a login.
+    is_holder: bool,
 }
 
 impl Endpoint {
@@ -49,16 +51,39 @@ impl Endpoint {
             host: settings.host.clone(),
             fault: HostsFault::Tls.into(),
         })?;
-        Ok(Endpoint {
+        Ok(Endpoint::with_client(settings, repository, keychain.clone(), client, stall_timeout))
+    }
+
+    /// Returns the endpoint of an agent that keeps a built image.
+    pub(super) fn of_holder(
+        settings: HostSettings,
+        repository: &str,
+        client: Client,
+        stall_timeout: Duration,
+    ) -> Endpoint {
+        let keychain = Arc::new(Keychain::new(None, None));
+        let endpoint = Endpoint::with_client(settings, repository, keychain, client, stall_timeout);
+        Endpoint { is_holder: true, ..endpoint }
+    }
+
+    fn with_client(
+        settings: HostSettings,
+        repository: &str,
+        keychain: Arc<Keychain>,
+        client: Client,
+        stall_timeout: Duration,
+    ) -> Endpoint {
+        Endpoint {
             settings,
             repository: repository.to_owned(),
-            keychain: keychain.clone(),
+            keychain,
             client,
             stall_timeout,
             session: Mutex::default(),
             uses_http: AtomicBool::new(false),
             is_unreachable: AtomicBool::new(false),
-        })
+            is_holder: false,
+        }
     }
 
     pub(super) fn host(&self) -> &str {
@@ -98,7 +123,7 @@ impl Endpoint {
         // redirected to. Such a host could name its own token service in the response, and so steal
         // the credentials.
         let is_from_registry = response.url().origin() == self.url(path).origin();
-        if response.status() == StatusCode::UNAUTHORIZED && is_from_registry {
+        if response.status() == StatusCode::UNAUTHORIZED && is_from_registry && !self.is_holder {
             let mut current = self.session.lock().await;
             if *current == session {
                 *current = self.login(&response).await?;
@@ -158,7 +183,7 @@ impl Endpoint {
             let response = self.execute(request).await?;
 
             let location = match response.headers().get(LOCATION) {
-                Some(location) if response.status().is_redirection() => location,
+                Some(location) if response.status().is_redirection() && !self.is_holder => location,
                 _ => return Ok(response),
             };
             let target = location.to_str().ok().and_then(|location| url.join(location).ok());

@@ -21,6 +21,7 @@ pub(super) struct Paths {
     pub(super) layers: PathBuf,
     pub(super) blobs: PathBuf,
     pub(super) files: PathBuf,
+    pub(super) kept: PathBuf,
 }
 
 /// The free and the total space of the store's file system, in bytes.
@@ -46,6 +47,7 @@ impl Paths {
             layers: root.join(LAYERS_DIR),
             blobs: root.join("blobs"),
             files: root.join("files"),
+            kept: root.join("kept"),
         }
     }
 
@@ -101,7 +103,7 @@ impl Drop for TemporaryPath {
 
 /// Deletes a file or a directory tree, if it exists. A failure is only logged, because leftover
 /// files are deleted again when the store is next opened.
-pub(super) fn delete(path: &Path) {
+pub(crate) fn delete(path: &Path) {
     let deleted = fs::symlink_metadata(path).and_then(|metadata| {
         if metadata.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) }
     });
@@ -112,6 +114,12 @@ pub(super) fn delete(path: &Path) {
     }
 }
 
-pub(super) fn sync_directory(path: &Path) -> Result<(), StoreError> {
+pub(crate) fn list_directory(directory: &Path) -> Result<Vec<PathBuf>, StoreError> {
+    let paths =
+        fs::read_dir(directory).and_then(|entries| entries.map(|e| Ok(e?.path())).collect());
+    paths.map_err(StoreError::io("list", directory))
+}
+
+pub(crate) fn sync_directory(path: &Path) -> Result<(), StoreError> {
     File::open(path).and_then(|file| file.sync_all()).map_err(StoreError::io("sync", path))
 }

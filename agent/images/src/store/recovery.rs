@@ -13,7 +13,7 @@ use parking_lot::{Condvar, Mutex};
 use super::blobs::BlobFile;
 use super::files::CachedFile;
 use super::index::{BlobEntry, FileEntry, ImageEntry, Index, LayerEntry, now_micros};
-use super::paths::{Paths, delete};
+use super::paths::{Paths, delete, list_directory};
 use super::records::{
     FILES, FileRecord, IMAGES, ImageRecord, LAYERS, LEASES, LayerRecord, LeaseRecord, USES, layout,
     load,
@@ -22,6 +22,7 @@ use super::{Counter, ImageStore, Layer, Retention, StoreError};
 use crate::config::ImagesConfig;
 use crate::image::{Content, Image, ImageKey};
 use crate::image_config::CONFIG_VERSION;
+use crate::kept::KeptStore;
 use crate::reference::Reference;
 
 /// Reserves the directory `layers/0` for the containerizer, which creates a layer with the
@@ -70,6 +71,7 @@ impl ImageStore {
 
         let Recovery { index, layer_numbers, file_numbers, .. } = recovery;
         Ok(ImageStore {
+            kept: KeptStore::open(&paths.kept)?,
             paths,
             records,
             index: Mutex::new(index),
@@ -81,6 +83,7 @@ impl ImageStore {
                 headroom: config.disk_headroom.clamp(0.0, 1.0),
                 max_age: config.max_age,
             },
+            disk_reserve_bytes: config.disk_reserve_bytes,
             opened_at: Instant::now(),
             excluded,
         })
@@ -190,13 +193,15 @@ impl Recovery<'_> {
         let layers = layers.chain([RESERVED_LAYER]).map(|number| self.paths.layer(number));
         let files = self.index.files.values().map(|entry| entry.file.path().to_owned());
         let recorded = HashSet::<PathBuf>::from_iter(layers.chain(files));
-        for path in [list(&self.paths.layers)?, list(&self.paths.files)?].concat() {
+        for path in
+            [list_directory(&self.paths.layers)?, list_directory(&self.paths.files)?].concat()
+        {
             if !recorded.contains(&path) {
                 delete(&path);
             }
         }
 
-        for path in list(&self.paths.blobs)? {
+        for path in list_directory(&self.paths.blobs)? {
             match BlobFile::parse_name(&path) {
                 Some((origin, number)) if !self.index.blobs.contains_key(&origin) => {
                     self.file_numbers.advance_past(number);
@@ -217,10 +222,4 @@ impl Recovery<'_> {
 /// not cause records to be deleted.
 fn require_exists(path: &Path) -> Option<()> {
     path.try_exists().unwrap_or(true).then_some(())
-}
-
-fn list(directory: &Path) -> Result<Vec<PathBuf>, StoreError> {
-    let paths =
-        fs::read_dir(directory).and_then(|entries| entries.map(|e| Ok(e?.path())).collect());
-    paths.map_err(StoreError::io("list", directory))
 }

@@ -17,11 +17,19 @@ pub(crate) struct SpaceGuard<'a> {
     store: &'a ImageStore,
     /// Number of bytes that may be written before the free disk space is checked again.
     granted_bytes: u64,
+    /// Space to leave free in addition to the reserve of pulls.
+    spared_bytes: u64,
 }
 
 impl<'a> SpaceGuard<'a> {
     pub(crate) fn new(store: &'a ImageStore) -> Self {
-        SpaceGuard { store, granted_bytes: 0 }
+        SpaceGuard { store, granted_bytes: 0, spared_bytes: 0 }
+    }
+
+    /// Returns a guard for data that garbage collection cannot remove, and that must therefore
+    /// leave the agent's reserve free.
+    pub(crate) fn for_kept_data(store: &'a ImageStore) -> Self {
+        SpaceGuard { store, granted_bytes: 0, spared_bytes: store.disk_reserve_bytes }
     }
 
     /// Makes room for `bytes`, by removing unused images if necessary. Fails with
@@ -29,7 +37,8 @@ impl<'a> SpaceGuard<'a> {
     pub(crate) fn take(&mut self, bytes: u64) -> io::Result<()> {
         if bytes > self.granted_bytes {
             self.granted_bytes = bytes.max(STEP_BYTES);
-            if !self.store.ensure_free_space(self.granted_bytes).map_err(io::Error::other)? {
+            let needed_bytes = self.granted_bytes.saturating_add(self.spared_bytes);
+            if !self.store.ensure_free_space(needed_bytes).map_err(io::Error::other)? {
                 return Err(ErrorKind::StorageFull.into());
             }
         }

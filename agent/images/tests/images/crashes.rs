@@ -9,15 +9,16 @@ use std::path::Path;
 use std::process::{self, Command, Stdio};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use mezzo_agent_images::Images;
+use mezzo_agent_images::{Images, KeepError};
 use rustix::process::{Signal, getpid, kill_process};
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Metadata, Subscriber};
 
+use crate::support::built::{holder, keep, kept, name, request_as};
 use crate::support::image::TestImage;
 use crate::support::mount::Mount;
 use crate::support::registry::Registry;
-use crate::support::{Agent, Random, config, request};
+use crate::support::{Agent, Random, assert_fails, config, request};
 
 /// Environment variable that gives the child the step at which to die, the store directory and the
 /// image reference, one per line.
@@ -126,4 +127,29 @@ async fn power_loss_at_any_step_leaves_no_empty_files() {
     act_as_child().await;
     let disk = Mount::ext4(64);
     crash_at_every_step(&disk.path(), || disk.lose_power()).await;
+}
+
+#[tokio::test]
+async fn power_loss_and_a_full_disk_leave_a_kept_image_intact() {
+    let disk = Mount::ext4(32);
+    let mut agent = Agent::with_config(|config| config.directory = disk.path().join("store"));
+    let content = Random(1).bytes(1 << 20);
+    let image = keep(&agent, "shop", &TestImage::of_files(&[("app", &content)])).await.unwrap();
+
+    disk.lose_power();
+    agent.config.disk_reserve_bytes = 16 << 20;
+    agent.restart();
+
+    // The image would fit, but only into the reserve.
+    let large = TestImage::of_files(&[("app", &vec![0; 12 << 20])]);
+    assert_fails(keep(&agent, "shop", &large).await, "not enough disk space");
+    let holder = holder("shop", &large);
+    let copied = kept(&agent).copy(name("shop", &large).parse().unwrap(), &[holder.host()]).await;
+    assert!(matches!(copied, Err(KeepError::DiskFull { .. })), "{copied:?}");
+    assert_eq!(holder.count_gets(&large.layer_digest(0)), 0);
+    assert_eq!(agent.list_store_dir("kept/blobs").len(), 3);
+
+    let pulled = agent.send(request_as("shop", &image.name().to_string(), &[])).await.unwrap();
+    assert!(agent.read(&pulled, "app") == content);
+    assert_eq!(kept(&agent).list().unwrap(), [image]);
 }

@@ -17,6 +17,7 @@
 //!     kaniko#132).
 
 mod appc;
+mod built;
 mod collection;
 mod comparisons;
 mod concurrency;

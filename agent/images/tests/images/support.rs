@@ -1,6 +1,7 @@
 //! Test helpers: images, registries, disks, and a stand-in for the agent that uses the crate.
 
 pub mod archive;
+pub mod built;
 pub mod docker_registry;
 pub mod http;
 pub mod image;

@@ -1,0 +1,206 @@
+//! The records of the kept images, and the lifetime of their blobs. All methods block.
+//!
+//! A record is written after its blobs and deleted before them. A crash thus leaves at most blobs
+//! without a record, which the next start deletes.
+
+use std::collections::{BTreeMap, HashMap};
+use std::fs;
+use std::io::{ErrorKind, Write};
+use std::path::{Path, PathBuf};
+
+use mezzo_atomic_file::Draft;
+use mezzo_builds::BuiltImage;
+use mezzo_limits::Budget;
+use mezzo_types::top_level_role;
+use parking_lot::Mutex;
+
+use super::blobs::{BlobId, KeptBlobs};
+use super::error::KeepError;
+use super::image::KeptImage;
+use crate::digest::Digest;
+use crate::store::{StoreError, delete, list_directory, sync_directory};
+
+/// Maximum number of blobs that the records name together, and for one top-level role. It bounds
+/// the index and the list of images, which a limit on bytes does not.
+const BLOBS_MAX: usize = 400_000;
+const BLOBS_PER_ROLE_MAX: usize = 100_000;
+
+pub(crate) struct KeptStore {
+    blobs: KeptBlobs,
+    records: PathBuf,
+    /// Also held while records are written and blobs are deleted, so that the disk changes in the
+    /// same order. Readers of blobs do not need it.
+    index: Mutex<Index>,
+}
+
+struct Index {
+    images: BTreeMap<BuiltImage, KeptImage>,
+    /// Number of images and intakes that need each blob.
+    claims: HashMap<BlobId, usize>,
+    /// Number of claims by top-level role.
+    budget: Budget<String>,
+}
+
+impl KeptStore {
+    /// Opens or creates the store in `directory`, and deletes the leftovers of a crash.
+    pub(crate) fn open(directory: &Path) -> Result<KeptStore, StoreError> {
+        let blobs = KeptBlobs::new(directory.join("blobs"));
+        let records = directory.join("images");
+        if !records.exists() || !blobs.directory().exists() {
+            create_durably(blobs.directory())?;
+            create_durably(&records)?;
+        }
+
+        let mut index = Index {
+            images: BTreeMap::new(),
+            claims: HashMap::new(),
+            budget: Budget::shared(BLOBS_MAX, BLOBS_PER_ROLE_MAX),
+        };
+        for path in list_directory(&records)? {
+            let bytes = fs::read(&path).map_err(StoreError::io("read", &path))?;
+            match serde_json::from_slice::<KeptImage>(&bytes) {
+                Ok(image) if path == record_path(&records, image.name()) => index.insert(image),
+                _ => {
+                    tracing::warn!(path = %path.display(), "deleting a partial record of an image");
+                    delete(&path);
+                }
+            }
+        }
+
+        for path in list_directory(blobs.directory())? {
+            if BlobId::from_file_name(&path).is_none_or(|blob| !index.claims.contains_key(&blob)) {
+                delete(&path);
+            }
+        }
+        Ok(KeptStore { blobs, records, index: Mutex::new(index) })
+    }
+
+    pub(crate) fn blobs(&self) -> &KeptBlobs {
+        &self.blobs
+    }
+
+    /// Protects the present and future blobs of `image` until [`KeptStore::release`].
+    pub(super) fn claim(&self, image: &KeptImage) -> Result<(), KeepError> {
+        let mut index = self.index.lock();
+        let role = budget_holder(image);
+        if !index.budget.fits(&role, image.blob_ids().len()) {
+            return Err(KeepError::TooManyBlobs { role });
+        }
+        index.claim(image);
+        Ok(())
+    }
+
+    pub(super) fn release(&self, image: &KeptImage) {
+        self.index.lock().release(image, &self.blobs);
+    }
+
+    /// Records an image whose blobs are claimed and written.
+    pub(super) fn insert(&self, image: &KeptImage) -> Result<(), StoreError> {
+        let mut index = self.index.lock();
+
+        // Another intake may have added a shared blob, and not yet have synced its name.
+        sync_directory(self.blobs.directory())?;
+        let path = record_path(&self.records, image.name());
+        let written = Draft::beside(&path).and_then(|mut draft| {
+            draft.write_all(&serde_json::to_vec(image)?)?;
+            draft.commit(&path)
+        });
+        written.map_err(StoreError::io("write", &path))?;
+
+        if !index.images.contains_key(image.name()) {
+            index.insert(image.clone());
+            tracing::info!(image = %image.name(), "keeping a built image");
+        }
+        Ok(())
+    }
+
+    pub(super) fn remove(&self, name: &BuiltImage) -> Result<(), StoreError> {
+        self.remove_from(&mut self.index.lock(), name)
+    }
+
+    /// Removes the images that have lost a blob, and returns the rest.
+    pub(super) fn list(&self) -> Result<Vec<KeptImage>, StoreError> {
+        let mut index = self.index.lock();
+        let mut incomplete = Vec::new();
+        for (name, image) in &index.images {
+            if !self.is_complete(image)? {
+                incomplete.push(name.clone());
+            }
+        }
+
+        for name in incomplete {
+            tracing::warn!(image = %name, "the copy of a built image has lost a blob");
+            self.remove_from(&mut index, &name)?;
+        }
+        Ok(index.images.values().cloned().collect())
+    }
+
+    fn is_complete(&self, image: &KeptImage) -> Result<bool, StoreError> {
+        for (blob, size_bytes) in image.blob_ids() {
+            if !self.blobs.contains(blob, size_bytes)? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    fn remove_from(&self, index: &mut Index, name: &BuiltImage) -> Result<(), StoreError> {
+        let path = record_path(&self.records, name);
+        match fs::remove_file(&path) {
+            Ok(()) => sync_directory(&self.records)?,
+            Err(error) if error.kind() == ErrorKind::NotFound => {}
+            Err(error) => return Err(StoreError::io("delete", &path)(error)),
+        }
+
+        if let Some(image) = index.images.remove(name) {
+            index.release(&image, &self.blobs);
+            tracing::info!(image = %name, "removed a built image");
+        }
+        Ok(())
+    }
+}
+
+impl Index {
+    fn insert(&mut self, image: KeptImage) {
+        self.claim(&image);
+        self.images.insert(image.name().clone(), image);
+    }
+
+    fn claim(&mut self, image: &KeptImage) {
+        self.budget.take(&budget_holder(image), image.blob_ids().len());
+        for (blob, _) in image.blob_ids() {
+            *self.claims.entry(blob).or_default() += 1;
+        }
+    }
+
+    /// Gives up the claims of `image`, and deletes the blobs that have no other claim.
+    fn release(&mut self, image: &KeptImage, blobs: &KeptBlobs) {
+        self.budget.release(&budget_holder(image), image.blob_ids().len());
+        for (blob, _) in image.blob_ids() {
+            match self.claims.get_mut(&blob) {
+                Some(count) if *count > 1 => *count -= 1,
+                _ => {
+                    self.claims.remove(&blob);
+                    delete(&blobs.path(blob));
+                }
+            }
+        }
+    }
+}
+
+fn budget_holder(image: &KeptImage) -> String {
+    top_level_role(image.name().role()).to_owned()
+}
+
+fn record_path(records: &Path, name: &BuiltImage) -> PathBuf {
+    records.join(Digest::of(name.to_string()).hex())
+}
+
+/// Creates a directory of the store. Syncs its name, and those of the store and of its parent.
+fn create_durably(directory: &Path) -> Result<(), StoreError> {
+    fs::create_dir_all(directory).map_err(StoreError::io("create", directory))?;
+    for parent in directory.ancestors().skip(1).take(3) {
+        sync_directory(parent)?;
+    }
+    Ok(())
+}
