@@ -166,7 +166,12 @@ fn install_package(machine: &Machine) {
     assert_eq!(machine.run_ok(&["systemd-analyze", "verify", SHUTDOWN]), "");
     assert_eq!(machine.run_ok(&["systemd-analyze", "verify", "mezzo-backup.timer"]), "");
 
-    machine.run_ok(&["ldd", "/usr/bin/mezzo-backup", "/usr/lib/mezzo/libmezzo_jni.so"]);
+    machine.run_ok(&[
+        "ldd",
+        "/usr/bin/mezzo-backup",
+        "/usr/bin/mezzo-build",
+        "/usr/lib/mezzo/libmezzo_jni.so",
+    ]);
 }
 
 /// Starts the services. `systemctl` must return only once the daemons are ready, so the checks do

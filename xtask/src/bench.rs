@@ -22,8 +22,14 @@ const PAGE: &str = "docs/development/benchmarks.md";
 
 /// The package of the benchmarks, and the packages of the programs that they start.
 pub const BENCHES: &str = "mezzo-benches";
-pub const PROGRAMS: &[&str] =
-    &["mezzo", "mezzo-agent-backup", "mezzo-agent-launcher", "mezzo-agent-simulated", "mezzo-jni"];
+pub const PROGRAMS: &[&str] = &[
+    "mezzo",
+    "mezzo-agent-backup",
+    "mezzo-agent-build",
+    "mezzo-agent-launcher",
+    "mezzo-agent-simulated",
+    "mezzo-jni",
+];
 
 /// Benchmarks that need no other binaries.
 const STANDALONE: [&str; 2] = ["allocator", "log"];

@@ -60,13 +60,17 @@ pub enum Cache {
     Disabled,
 }
 
-/// Builds `mezzo`, `mezzo-backup` and `mezzo-launcher`.
+/// Builds `mezzo`, `mezzo-backup`, `mezzo-build` and `mezzo-launcher`.
 ///
 /// # Errors
 /// When the build fails.
 pub fn build_programs(cache: Cache) -> Result<()> {
-    let packages =
-        ["--package=mezzo", "--package=mezzo-agent-backup", "--package=mezzo-agent-launcher"];
+    let packages = [
+        "--package=mezzo",
+        "--package=mezzo-agent-backup",
+        "--package=mezzo-agent-build",
+        "--package=mezzo-agent-launcher",
+    ];
     build(&[&["build"], &packages[..]].concat(), cache)
 }
 

@@ -156,7 +156,9 @@ impl Shared {
 
         let disk_reserve_bytes =
             Space::of(&config.work_dir).map_or(0, |space| config.disks.reserve.amount(space).bytes);
-        let images = Images::new(ImagesConfig { disk_reserve_bytes, ..config.images.clone() });
+        let space_source = Some(disks.space_source(&config.images.directory));
+        let images =
+            Images::new(ImagesConfig { disk_reserve_bytes, space_source, ..config.images.clone() });
         let unfetchable = unfetchable_paths(&config, is_confined);
         let accounts = Accounts::new(config.accounts.clone(), &cgroups);
         Ok(Shared {

@@ -342,6 +342,17 @@ fn is_empty(path: &Path) -> io::Result<bool> {
     Ok(fs::read_dir(path)?.next().is_none())
 }
 
+/// Deletes a named volume, and blocks until its space is free. The move keeps a task from finding a
+/// part of the volume after a crash.
+pub(crate) fn delete_named(work_dir: &Path, path: &Path) -> Result<(), VolumeError> {
+    let moved = rename_into(path, &work_dir.join("volumes").join(REMOVED), &mut (0..));
+    delete_in_place(moved.as_deref().unwrap_or(path))?;
+
+    // ext4 reports the space as free after its next commit, which otherwise comes in seconds.
+    let _ = sync(path.parent().unwrap_or(work_dir));
+    Ok(())
+}
+
 /// Moves a volume to the directory for destroyed volumes, without syncing. Returns `false` if the
 /// volume is missing.
 fn move_to_removed(location: &VolumeLocation, names: &mut RangeFrom<u64>) -> io::Result<bool> {
@@ -370,15 +381,15 @@ fn delete_in_place(path: &Path) -> Result<(), VolumeError> {
 }
 
 /// Atomically moves `path` into `directory`, which must be on the same file system. The new name is
-/// the next unused number from `names`.
-fn rename_into(path: &Path, directory: &Path, names: &mut RangeFrom<u64>) -> io::Result<()> {
+/// the next unused number from `names`. Returns the new path.
+fn rename_into(path: &Path, directory: &Path, names: &mut RangeFrom<u64>) -> io::Result<PathBuf> {
     for number in names {
         let target = directory.join(number.to_string());
         match renameat2(AT_FDCWD, path, AT_FDCWD, &target, RenameFlags::RENAME_NOREPLACE) {
             // Another directory that awaits deletion has this name, so try the next number. The
             // loop ends, because the number of such directories is finite.
             Err(Errno::EEXIST) => {}
-            result => return result.map_err(io::Error::from),
+            result => return result.map(|()| target).map_err(io::Error::from),
         }
     }
     Err(Errno::EEXIST.into())

@@ -23,6 +23,8 @@ const NEGLIGIBLE_AMOUNTS_MAX: u64 = 16;
 pub enum Cleanup {
     /// Images and cached files that were not used recently.
     OldImages,
+    /// Build caches that no build uses. They have the files of a build that has filled the disk.
+    BuildCaches,
     /// Sandboxes of ended containers.
     Sandboxes,
     /// Older output of running containers.
@@ -33,8 +35,13 @@ pub enum Cleanup {
 
 impl Cleanup {
     /// All kinds of data, cheapest first.
-    pub const ORDER: [Cleanup; 4] =
-        [Cleanup::OldImages, Cleanup::Sandboxes, Cleanup::Logs, Cleanup::RecentImages];
+    pub const ORDER: [Cleanup; 5] = [
+        Cleanup::OldImages,
+        Cleanup::BuildCaches,
+        Cleanup::Sandboxes,
+        Cleanup::Logs,
+        Cleanup::RecentImages,
+    ];
 }
 
 /// The way in which a container is being ended.

@@ -1,9 +1,12 @@
 //! The images that the agent assembles from the programs of its machine.
 //!
 //! Only a task with an image has the user namespace in which the files of a volume have their
-//! owners. These images let such a task run tar or restic without a registry.
+//! owners. These images let such a task run tar, restic or Buildah without a registry.
+
+mod buildah;
 
 use std::collections::BTreeMap;
+use std::env::consts::ARCH;
 use std::fs::File;
 use std::io::{self, BufWriter, Write};
 use std::os::unix::fs::MetadataExt;
@@ -12,6 +15,8 @@ use std::process::Command;
 use std::sync::Arc;
 
 use mezzo_backups::Step;
+use mezzo_builds::{BuildTask, BuilderSettings};
+use mezzo_conda::PackageError;
 use mezzo_restic::InstallError;
 use rustix::fs::{MemfdFlags, memfd_create};
 
@@ -20,11 +25,13 @@ use crate::config::ImagesConfig;
 use crate::digest::{Digest, Hasher};
 use crate::image_config::ImageConfig;
 use crate::local::LocalFile;
+use crate::registry::{HostsError, builder_settings};
 use crate::sync::blocking;
 
 const TAR_PROGRAMS: [&str; 3] = ["/bin/tar", "/bin/sleep", "/bin/sync"];
 const LDD: &str = "/usr/bin/ldd";
-/// The directory of the store that keeps restic, which outlasts the images that contain it.
+const C_LIBRARY: &str = "libc.so.6";
+/// The directory of the store that keeps downloaded programs, which outlast their images.
 const PROGRAMS_DIR: &str = "programs";
 
 /// The CA certificates of Debian, Fedora and openSUSE. The image uses the first path.
@@ -43,6 +50,18 @@ pub enum BuiltinError {
     #[error(transparent)]
     Restic(Arc<InstallError>),
 
+    #[error(
+        "could not install Buildah; on a machine without internet access, set --build-packages to \
+         a directory with its packages"
+    )]
+    Buildah(#[source] Arc<PackageError>),
+
+    #[error("builds need an agent on x86-64, not {ARCH}; push the image to a registry instead")]
+    BuildArchitecture,
+
+    #[error(transparent)]
+    Hosts(#[from] HostsError),
+
     #[error("could not write the image into memory")]
     Memory(#[source] Arc<io::Error>),
 }
@@ -52,37 +71,53 @@ pub enum BuiltinError {
 pub(crate) enum Builtin {
     Tar,
     Backup,
+    Build,
 }
 
 impl Builtin {
     pub(crate) fn parse(text: &str) -> Option<Builtin> {
-        [Builtin::Tar, Builtin::Backup].into_iter().find(|image| image.reference() == text)
+        let images = [Builtin::Tar, Builtin::Backup, Builtin::Build];
+        images.into_iter().find(|image| image.reference() == text)
     }
 
     pub(crate) fn reference(self) -> &'static str {
         match self {
             Builtin::Tar => "builtin://tar",
             Builtin::Backup => Step::IMAGE,
+            Builtin::Build => BuildTask::IMAGE,
         }
     }
 
-    /// Finds the files of the image. The first use of the image for backups downloads restic.
-    pub(crate) async fn open(self, config: &ImagesConfig) -> Result<Recipe, BuiltinError> {
+    /// Finds the files of the image. The first use of restic or Buildah downloads that program.
+    pub(crate) async fn open(self, config: &Arc<ImagesConfig>) -> Result<Recipe, BuiltinError> {
+        let programs_dir = config.directory.join(PROGRAMS_DIR);
         let programs = match self {
             Builtin::Tar => TAR_PROGRAMS.map(|path| (path, PathBuf::from(path))).to_vec(),
             Builtin::Backup => {
-                let restic = config.restic.install(&config.directory.join(PROGRAMS_DIR)).await;
+                let restic = config.restic.install(&programs_dir).await;
                 let restic = restic.map_err(|error| BuiltinError::Restic(error.into()))?;
                 vec![(Step::PROGRAM, config.backup_program.clone()), (Step::RESTIC, restic)]
             }
+            Builtin::Build => {
+                let buildah = buildah::install(&config.build_packages, &programs_dir).await;
+                let buildah = buildah.map_err(|error| match error {
+                    PackageError::Architecture { .. } => BuiltinError::BuildArchitecture,
+                    error => BuiltinError::Buildah(error.into()),
+                })?;
+                let runner = config.build_program.clone();
+                vec![(BuildTask::PROGRAM, runner), (BuilderSettings::BUILDAH, buildah)]
+            }
         };
-        blocking(move || Recipe::new(self, programs)).await
+
+        let config = config.clone();
+        blocking(move || Recipe::new(self, programs, &config)).await
     }
 
     fn unusable(self, path: &Path) -> impl FnOnce(io::Error) -> BuiltinError {
         let remedy = match self {
             Builtin::Tar => "install GNU tar, coreutils and ldd",
             Builtin::Backup => "install ldd, and mezzo-backup beside mezzo-launcher",
+            Builtin::Build => "install ldd, and mezzo-build beside mezzo-launcher",
         };
         move |error| BuiltinError::File { path: path.to_owned(), remedy, source: error.into() }
     }
@@ -93,33 +128,49 @@ pub(crate) struct Recipe {
     image: Builtin,
     /// The file of the machine for each path in the image.
     files: BTreeMap<PathBuf, PathBuf>,
+    /// The content of [`BuilderSettings::PATH`], if the image has that file.
+    settings: Option<Vec<u8>>,
     /// Changes with the files, but does not read them: a move waits for this digest while its set
     /// is down.
     pub(crate) digest: Digest,
 }
 
 impl Recipe {
-    fn new(image: Builtin, programs: Vec<(&str, PathBuf)>) -> Result<Recipe, BuiltinError> {
+    fn new(
+        image: Builtin,
+        programs: Vec<(&str, PathBuf)>,
+        config: &ImagesConfig,
+    ) -> Result<Recipe, BuiltinError> {
         let mut files = BTreeMap::new();
         for (path, program) in programs {
-            let libraries = libraries_of(&program).map_err(image.unusable(Path::new(LDD)))?;
-            files.extend(libraries.into_iter().map(|library| (library.clone(), library)));
+            let own_libraries =
+                if path == BuilderSettings::BUILDAH { program.parent() } else { None };
+            let libraries = libraries_of(&program, own_libraries);
+            files.extend(libraries.map_err(image.unusable(Path::new(LDD)))?);
             files.insert(PathBuf::from(path), program);
         }
 
-        if image == Builtin::Backup
+        if image != Builtin::Tar
             && let Some(bundle) = CA_BUNDLES.into_iter().map(Path::new).find(|path| path.exists())
         {
             files.insert(PathBuf::from(CA_BUNDLES[0]), bundle.to_owned());
         }
 
         let mut hasher = Hasher::default();
+        let mut settings = None;
+        if image == Builtin::Build {
+            let json = serde_json::to_vec(&builder_settings(config)?);
+            let json = json.map_err(|error| BuiltinError::Memory(Arc::new(error.into())))?;
+            hasher.update(&json);
+            settings = Some(json);
+        }
+
         for (path, source) in &files {
             let file = source.metadata().map_err(image.unusable(source))?;
             let version = (path, file.ino(), file.len(), file.mtime(), file.mtime_nsec());
             hasher.update(format!("{version:?}").as_bytes());
         }
-        Ok(Recipe { image, files, digest: hasher.digest() })
+        Ok(Recipe { image, files, settings, digest: hasher.digest() })
     }
 
     /// Packs the files like an ACI, which needs only one archive. Blocks.
@@ -136,6 +187,15 @@ impl Recipe {
             let name = format!("{ROOTFS}{}", path.display());
             archive.append_path_with_name(source, name).map_err(self.image.unusable(source))?;
         }
+        if let Some(settings) = &self.settings {
+            let mut header = tar::Header::new_gnu();
+            header.set_size(settings.len() as u64);
+            header.set_mode(0o644);
+            header.set_uid(0);
+            header.set_gid(0);
+            let name = format!("{ROOTFS}{}", BuilderSettings::PATH);
+            archive.append_data(&mut header, name, settings.as_slice()).map_err(no_memory)?;
+        }
         archive.into_inner().and_then(|mut output| output.flush()).map_err(no_memory)?;
 
         let archive = LocalFile::new(file, 0..hasher.length());
@@ -143,12 +203,29 @@ impl Recipe {
     }
 }
 
-/// Returns the shared libraries and the loader of a program. A static program has neither.
-fn libraries_of(program: &Path) -> io::Result<Vec<PathBuf>> {
-    let output = Command::new(LDD).arg(program).env_clear().output()?;
-    let listing = String::from_utf8_lossy(&output.stdout);
-    let paths = listing.split_whitespace().filter(|word| word.starts_with('/'));
-    Ok(paths.map(PathBuf::from).collect())
+/// Returns the shared libraries and the loader of a program, each by its path in the image. A
+/// static program has neither.
+///
+/// The libraries from the directory `own` go beside the C library, where the loader always looks.
+fn libraries_of(program: &Path, own: Option<&Path>) -> io::Result<Vec<(PathBuf, PathBuf)>> {
+    let mut ldd = Command::new(LDD);
+    ldd.arg(program).env_clear().envs(own.map(|directory| ("LD_LIBRARY_PATH", directory)));
+    let listing = String::from_utf8_lossy(&ldd.output()?.stdout).into_owned();
+
+    // A line is `NAME => PATH (ADDRESS)` or `PATH (ADDRESS)`, and the path may contain spaces.
+    let paths = listing.lines().filter_map(|line| line.get(line.find('/')?..line.rfind(" (0x")?));
+    let paths: Vec<&Path> = paths.map(Path::new).collect();
+    let c_library = paths.iter().find(|path| path.ends_with(C_LIBRARY));
+
+    let mut libraries = Vec::new();
+    for path in &paths {
+        let target = match (c_library, path.file_name()) {
+            (Some(c_library), Some(name)) if path.parent() == own => c_library.with_file_name(name),
+            _ => path.to_path_buf(),
+        };
+        libraries.push((target, path.to_path_buf()));
+    }
+    Ok(libraries)
 }
 
 struct HashingWriter<'a> {

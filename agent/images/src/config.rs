@@ -5,7 +5,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use mezzo_access::Identity;
+use mezzo_conda::Location;
 use mezzo_restic::Source;
+
+use crate::store::SpaceSource;
 
 /// Settings of [`Images`](crate::Images).
 #[derive(Debug, Clone)]
@@ -31,12 +34,20 @@ pub struct ImagesConfig {
     pub backup_program: PathBuf,
     /// Source of restic for that image.
     pub restic: Source,
+    /// The program `mezzo-build`, for the image `builtin://build`.
+    pub build_program: PathBuf,
+    /// The directory with the packages of Buildah for that image.
+    pub build_packages: Location,
+    /// Size above which a build shrinks the cache of its role.
+    pub build_cache_bytes: u64,
     /// Fraction of the file system, from 0 to 1, that garbage collection keeps free. Once less is
     /// free, it frees one and a half times as much, but spares [`Recent`](crate::Recent) data.
     pub disk_headroom: f64,
     /// Free space below which the agent refuses tasks. Built images leave it free, because nothing
     /// could collect them to end that refusal.
     pub disk_reserve_bytes: u64,
+    /// Other data to delete if an image does not fit, before the images that were used recently.
+    pub space_source: Option<SpaceSource>,
     /// Time after their last use at which images and cached files are removed, even if the disk has
     /// room.
     pub max_age: Duration,
@@ -73,8 +84,12 @@ impl ImagesConfig {
             appc_prefix: "https://".to_owned(),
             backup_program: PathBuf::from("/usr/bin/mezzo-backup"),
             restic: Source::default(),
+            build_program: PathBuf::from("/usr/bin/mezzo-build"),
+            build_packages: Location::channel(),
+            build_cache_bytes: 10 << 30,
             disk_headroom: 0.2,
             disk_reserve_bytes: 0,
+            space_source: None,
             max_age: Duration::from_secs(30 * 24 * 3600),
             excluded_images: Vec::new(),
             allow_devices: false,

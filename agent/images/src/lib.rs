@@ -19,7 +19,7 @@
 //! | `blobs/` | Downloads that are incomplete or not unpacked yet |
 //! | `files/N` | A cached file |
 //! | `kept/` | The blobs and records of built images, which garbage collection never removes |
-//! | `programs/` | restic, for the image `builtin://backup` |
+//! | `programs/` | restic and Buildah, for the images `builtin://backup` and `builtin://build` |
 //!
 //! Data is synced before its record is written, and data without a record is deleted when the store
 //! opens. A crash or a power loss therefore never leaves a partial layer in use.
@@ -74,13 +74,15 @@ pub use kept::{BlobId, BlobReader, KeepError, KeepRequest, KeptImage, KeptImages
 pub use local::LocalError;
 pub use lookups::{LookupLimits, NameResolver};
 pub use manifest::ManifestError;
+pub use mezzo_conda::Location as PackageLocation;
 pub use mezzo_restic::Source as ResticSource;
 pub use mezzo_tls::https_config;
 pub use pull::{Progress, PullError, PullRequest};
 pub use reference::{Reference, ReferenceError};
 pub use registry::{CredentialsError, HolderError, HostsError, RegistryError, RegistryFault};
 pub use store::{
-    CacheError, CachedFile, ImageSummary, PruneSummary, Recent, RemoveError, StoreError,
+    CacheError, CachedFile, ImageSummary, PruneSummary, Recent, RemoveError, SpaceSource,
+    StoreError,
 };
 pub use unpack::{
     DirectoryCopy, Entry as TarEntry, Kind as TarEntryKind, TarReader, UnpackError, UnpackLimits,

@@ -28,7 +28,7 @@ const TAG_MAX: usize = 128;
 /// - `oci-archive:/FILE[:TAG][@DIGEST]`
 /// - `docker-archive:/FILE[:NAME:TAG][@DIGEST]`
 /// - `appc://NAME[,version=VERSION][,os=OS][,arch=ARCH][,id=ID][@DIGEST]`
-/// - `builtin://tar` or `builtin://backup`
+/// - `builtin://tar`, `builtin://backup` or `builtin://build`
 ///
 /// If a reference has both a digest and a tag, the digest selects the image. `Display` prints the
 /// normalized form, which parses to an equal reference. A name without a host stays without one,
@@ -125,6 +125,11 @@ impl Reference {
             Location::Built(image) => Some(image),
             _ => None,
         }
+    }
+
+    /// Returns whether the agent assembles this image itself.
+    pub fn is_builtin(&self) -> bool {
+        matches!(self.location, Location::Builtin(_))
     }
 
     fn parse(text: &str) -> Result<Reference, Rule> {

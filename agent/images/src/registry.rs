@@ -6,6 +6,7 @@
 //! - Authentication: `challenge`, `login`, `credentials`, `helper`.
 
 mod attempts;
+mod builder_hosts;
 mod challenge;
 mod credentials;
 mod download;
@@ -23,6 +24,7 @@ use mezzo_builds::BuiltImage;
 use reqwest::Method;
 use reqwest::header::{ACCEPT, HeaderMap, HeaderValue};
 
+pub(crate) use builder_hosts::builder_settings;
 pub(crate) use download::CHUNKS_AHEAD;
 pub(crate) use endpoint::client_builder;
 pub use error::{CredentialsError, HostsError, RegistryError, RegistryFault};

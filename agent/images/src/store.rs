@@ -24,6 +24,7 @@ mod recovery;
 mod removal;
 mod retention;
 mod space_guard;
+mod space_source;
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
@@ -42,6 +43,7 @@ pub(crate) use layers::Layer;
 pub(crate) use paths::{LAYERS_DIR, Space, delete, list_directory, sync_directory};
 pub use retention::Recent;
 pub(crate) use space_guard::SpaceGuard;
+pub use space_source::SpaceSource;
 
 use crate::kept::KeptStore;
 use crate::reference::Reference;
@@ -68,6 +70,7 @@ pub(crate) struct ImageStore {
     retention: Retention,
     /// See [`ImagesConfig::disk_reserve_bytes`](crate::ImagesConfig::disk_reserve_bytes).
     disk_reserve_bytes: u64,
+    space_source: Option<SpaceSource>,
     opened_at: Instant,
     excluded: Vec<Reference>,
 }

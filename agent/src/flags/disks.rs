@@ -27,8 +27,8 @@ pub struct DiskFlags {
     /// Space to keep free on the work directory's disk, such as 10GB; 0 for no reserve. `auto` is
     /// 1GB, but at most a fifth of the disk.
     ///
-    /// If less is free, the agent removes unused images, cached files and old sandboxes, and trims
-    /// logs. Then it refuses new tasks, and stops the tasks that keep growing beyond their `disk`.
+    /// If less is free, the agent removes unused images, caches and old sandboxes, and trims logs.
+    /// Then it refuses new tasks, and stops the tasks that keep growing beyond their `disk`.
     #[arg(long, env = "MEZZO_DISK_RESERVE", default_value = "auto", value_name = "SIZE|auto", value_parser = parse_reserve)]
     #[arg(help_heading = "Isolation")]
     pub disk_reserve: Reserve,

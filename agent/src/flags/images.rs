@@ -6,8 +6,8 @@ use std::time::Duration;
 use mezzo_access::Identity;
 use mezzo_agent_containerizer::IMAGES;
 use mezzo_agent_containerizer::volumes::{AllowedHostPaths, VolumeDrivers, VolumeDriversError};
-use mezzo_agent_images::{ImagesConfig, Reference, ResticSource};
-use mezzo_types::format_duration;
+use mezzo_agent_images::{ImagesConfig, PackageLocation, Reference, ResticSource};
+use mezzo_types::{format_duration, format_size, parse_size};
 
 use super::DISK_WATCH_MIN;
 use super::parsers::{duration_at_least, parse_fraction};
@@ -67,6 +67,20 @@ pub struct ImageFlags {
     #[arg(long, env = "MEZZO_RESTIC", value_name = "URL|FILE", default_value_t)]
     #[arg(hide_env_values = true, help_heading = "Images and volumes")]
     pub restic: ResticSource,
+
+    /// Source of Buildah, which builds images: the URL or the absolute path of a directory with
+    /// conda-forge's packages.
+    ///
+    /// The agent downloads the packages for its first build, and verifies their checksums.
+    #[arg(long, env = "MEZZO_BUILD_PACKAGES", value_name = "URL|DIRECTORY")]
+    #[arg(default_value_t = PackageLocation::channel())]
+    #[arg(hide_env_values = true, help_heading = "Images and volumes")]
+    pub build_packages: PackageLocation,
+
+    /// Size of each role's build cache above which the next build removes old results.
+    #[arg(long, env = "MEZZO_BUILD_CACHE_SIZE", default_value = "10GB", value_parser = parse_size)]
+    #[arg(value_name = "SIZE", help_heading = "Images and volumes")]
+    pub build_cache_size: u64,
 
     /// Fraction of the work directory's disk, from 0 to 1, to keep free by removing unused images
     /// and cached files.
@@ -156,6 +170,9 @@ impl ImageFlags {
             appc_prefix: self.appc_simple_discovery_uri_prefix.clone(),
             backup_program: launcher.with_file_name("mezzo-backup"),
             restic: self.restic.clone(),
+            build_program: launcher.with_file_name("mezzo-build"),
+            build_packages: self.build_packages.clone(),
+            build_cache_bytes: self.build_cache_size,
             disk_headroom: self.image_disk_headroom,
             max_age: self.image_max_age,
             excluded_images: self.excluded_images.clone(),
@@ -165,7 +182,7 @@ impl ImageFlags {
     }
 
     /// Returns the name and the value of each flag, for `/flags`.
-    pub(super) fn flag_values(&self) -> [(&'static str, Option<String>); 13] {
+    pub(super) fn flag_values(&self) -> [(&'static str, Option<String>); 15] {
         let text = |path: &PathBuf| path.display().to_string();
         let list = |items: &[String]| (!items.is_empty()).then(|| items.join(","));
         [
@@ -178,6 +195,8 @@ impl ImageFlags {
                 Some(self.appc_simple_discovery_uri_prefix.clone()),
             ),
             ("restic", Some(self.restic.redacted())),
+            ("build_packages", Some(self.build_packages.redacted())),
+            ("build_cache_size", Some(format_size(self.build_cache_size))),
             ("image_disk_headroom", Some(self.image_disk_headroom.to_string())),
             ("image_max_age", Some(format_duration(self.image_max_age))),
             ("excluded_images", list(&self.excluded_images)),

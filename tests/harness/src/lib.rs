@@ -1,6 +1,7 @@
 //! A cluster of real processes for tests and benches: [`Cluster`].
 
 mod backup_tools;
+mod build_tools;
 mod cluster;
 mod directory;
 mod disk;
@@ -33,6 +34,7 @@ mod wrong_clock;
 pub mod zookeeper;
 
 pub use backup_tools::BackupTools;
+pub use build_tools::BuildTools;
 pub use cluster::{Cluster, Options, binary, http_get};
 pub use disk::Disk;
 pub use docker::Docker;

@@ -20,6 +20,7 @@ const COMPLETIONS: &[(&str, &str)] = &[
 const BINARIES: &[(&str, &str)] = &[
     ("mezzo", "usr/bin"),
     ("mezzo-backup", "usr/bin"),
+    ("mezzo-build", "usr/bin"),
     ("mezzo-launcher", "usr/bin"),
     ("libmezzo_jni.so", "usr/lib/mezzo"),
 ];

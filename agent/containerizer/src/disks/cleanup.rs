@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use std::fs::File;
 use std::os::unix::fs::MetadataExt;
+use std::sync::Arc;
 use std::time::Duration;
 
 use mezzo_agent_disk::{Cleanup, FileSystem, Shortage};
@@ -22,12 +23,14 @@ const REMOVAL_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 const LOG_TAIL_BYTES: u64 = 1 << 20;
 
 pub(super) struct Cleaner<'a> {
-    pub(super) disks: &'a Disks,
+    pub(super) disks: &'a Arc<Disks>,
     pub(super) sandboxes: &'a Sandboxes,
     pub(super) images: &'a Images,
     pub(super) file_system: &'a FileSystem,
     /// A removal of images that has outlasted its step, with the freed bytes as its result.
     pub(super) image_removal: Option<JoinHandle<u64>>,
+    /// A deletion of a build cache that has outlasted its step.
+    pub(super) cache_deletion: Option<JoinHandle<bool>>,
 }
 
 impl Cleaner<'_> {
@@ -56,6 +59,7 @@ impl Cleaner<'_> {
         let bytes = (shortage.missing + shortage.space.negligible()).bytes;
         match kind {
             Cleanup::OldImages => self.remove_images(bytes, Recent::Keep).await,
+            Cleanup::BuildCaches => self.delete_build_cache().await,
             Cleanup::Sandboxes => self.remove_sandboxes().await,
             Cleanup::Logs => shortage.missing.bytes > 0 && self.trim_logs(bytes).await,
             Cleanup::RecentImages => self.remove_images(bytes, Recent::Remove).await,
@@ -73,6 +77,18 @@ impl Cleaner<'_> {
         let freed_bytes = self.image_removal.get_or_insert_with(start).await;
         self.image_removal = None;
         freed_bytes.is_ok_and(|bytes| bytes > 0)
+    }
+
+    async fn delete_build_cache(&mut self) -> bool {
+        self.cache_deletion.take_if(|deletion| deletion.is_finished());
+        let disks = Arc::clone(self.disks);
+        let device = self.file_system.device;
+
+        let start =
+            || spawn_blocking(move || disks.volumes.delete_build_cache(device, Duration::ZERO));
+        let is_deleted = self.cache_deletion.get_or_insert_with(start).await;
+        self.cache_deletion = None;
+        is_deleted.unwrap_or(false)
     }
 
     /// Always returns true, because the collector also removes sandboxes without being asked.

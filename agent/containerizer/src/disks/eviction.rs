@@ -44,12 +44,19 @@ pub(crate) async fn keep_reserve(
     }
 
     let refusals = Refusals { problems, shortages: Mutex::default() };
-    let disks = &*disks;
+    let disks = &disks;
     let sandboxes = &sandboxes;
     let images = &images;
     let mut guards = Vec::new();
     for file_system in disks.file_systems.needed_by_agent() {
-        let cleaner = Cleaner { disks, sandboxes, images, file_system, image_removal: None };
+        let cleaner = Cleaner {
+            disks,
+            sandboxes,
+            images,
+            file_system,
+            image_removal: None,
+            cache_deletion: None,
+        };
         guards.push(Guard { disks, file_system, refusals: &refusals }.run(cleaner));
     }
     join_all(guards).await;

@@ -8,6 +8,8 @@ use std::time::Duration;
 
 use mezzo_agent_container::{ContainerSpec, Limitation, limit_owner};
 use mezzo_agent_disk::{Ending, FileSystem, Project, Space};
+use mezzo_agent_images::SpaceSource;
+use mezzo_builds::BuildTask;
 use mezzo_proto::v1::ContainerInfo;
 use mezzo_proto::v1::volume::Mode;
 use mezzo_proto::v1::volume::source::Type;
@@ -159,7 +161,15 @@ impl Disks {
         role: &str,
         name: &str,
     ) -> Result<(), NamedVolumeError> {
-        self.volumes.remove_named(storage, role, name)
+        self.volumes.remove_named(role, name, |path| storage.remove_named(path))
+    }
+
+    /// Lets the image store in `directory` delete idle build caches. The store leaves the reserve
+    /// free, so a shortage, which would delete them too, may never come.
+    pub(crate) fn space_source(self: &Arc<Self>, directory: &Path) -> SpaceSource {
+        let disks = Arc::clone(self);
+        let device = self.file_systems.of(directory).device;
+        SpaceSource::new(move || disks.volumes.delete_build_cache(device, BuildTask::HANDOVER_TIME))
     }
 
     /// Registers a container before it has files. Call [`release`](Self::release) even if this call

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use mezzo_agent_disk::{FileSystem, Shortage, Space, Usage};
 use mezzo_types::{ContainerId, Resource, Value};
@@ -66,6 +66,8 @@ pub(super) struct Volume {
 struct State {
     resource: Option<Resource>,
     users: BTreeMap<ContainerId, User>,
+    /// Time at which a user last left, since the start of the agent.
+    left_at: Option<Instant>,
     used: Option<Usage>,
     /// False if the content or the size may have changed since the last measurement began.
     is_current: bool,
@@ -139,6 +141,15 @@ impl Volume {
             needed_bytes: state.used.map(Usage::needed_bytes),
             in_use: !state.users.is_empty(),
         }
+    }
+
+    pub(super) fn is_on(&self, device: u64) -> bool {
+        self.file_system.device == device
+    }
+
+    pub(super) fn is_idle_for(&self, time: Duration) -> bool {
+        let state = self.state.lock();
+        state.users.is_empty() && state.left_at.is_none_or(|left_at| left_at.elapsed() >= time)
     }
 
     pub(super) fn is_persistent(&self) -> bool {
@@ -259,7 +270,10 @@ impl Volume {
     }
 
     pub(super) fn remove_user(&self, id: &ContainerId) {
-        self.change(|state| drop(state.users.remove(id)));
+        self.change(|state| {
+            state.users.remove(id);
+            state.left_at = Some(Instant::now());
+        });
     }
 
     /// Removes the quota of a destroyed volume. Blocks.

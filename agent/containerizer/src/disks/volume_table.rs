@@ -3,8 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use mezzo_agent_disk::FileSystem;
+use mezzo_builds::BuildTask;
+use mezzo_telemetry::chain;
 use mezzo_types::{ContainerId, Resource, Resources};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -12,8 +15,8 @@ use tokio::sync::Notify;
 use super::breach::BreachSignal;
 use super::overdraft::Overdrafts;
 use super::tree::FileSystems;
-use super::volume::Volume;
-use crate::volumes::{VolumeError, Volumes, list_named, locate, named_path};
+use super::volume::{Volume, VolumeUsage};
+use crate::volumes::{VolumeError, delete_named, list_named, locate, named_path};
 
 /// Failure to use or remove a named volume.
 #[derive(Debug, thiserror::Error)]
@@ -147,11 +150,32 @@ impl VolumeTable {
         }
     }
 
+    /// Deletes the largest build cache on `device` that no build has used for `idle_time`. Returns
+    /// false if there is no such cache. Blocks.
+    pub(super) fn delete_build_cache(&self, device: u64, idle_time: Duration) -> bool {
+        let mut caches = self.all();
+        caches.retain(|volume| volume.path.ends_with(BuildTask::CACHE_VOLUME));
+        caches.retain(|volume| volume.is_on(device) && volume.is_idle_for(idle_time));
+
+        let usages = caches.iter().map(|volume| volume.usage());
+        let largest =
+            usages.filter(|usage| usage.resource.is_none()).max_by_key(|usage| usage.used_bytes);
+        let Some(VolumeUsage { role, name, .. }) = largest else { return false };
+
+        tracing::info!(role, "deleting a build cache, because the disk is short of space");
+        let deleted = self.remove_named(&role, &name, |path| delete_named(&self.work_dir, path));
+        if let Err(error) = &deleted {
+            tracing::warn!(role, error = %chain(error), "could not delete a build cache");
+        }
+        deleted.is_ok()
+    }
+
+    /// Calls `remove` with the path of a named volume, while no container can use that volume.
     pub(super) fn remove_named(
         &self,
-        storage: &Volumes,
         role: &str,
         name: &str,
+        remove: impl FnOnce(&Path) -> Result<(), VolumeError>,
     ) -> Result<(), NamedVolumeError> {
         let mut entries = self.entries.lock();
         // The names are untrusted, so only the path of a known volume reaches the file system.
@@ -171,7 +195,7 @@ impl VolumeTable {
         }
         drop(entries);
 
-        let removed = storage.remove_named(&volume.path);
+        let removed = remove(&volume.path);
         let mut entries = self.entries.lock();
         entries.removing.remove(&volume.path);
         removed?;

@@ -205,6 +205,10 @@ pub(super) fn fetch_reporter(
 
 /// Describes the progress of a pull in one sentence.
 pub fn describe_pull(reference: &Reference, progress: &Progress) -> String {
+    if reference.is_builtin() {
+        return format!("Preparing image {reference}");
+    }
+
     let Progress { downloaded_bytes, total_bytes, unpacked_layers, total_layers, .. } = progress;
     let megabytes = |bytes: &u64| bytes.div_ceil(1 << 20);
     let state = match &progress.retrying_because {

@@ -43,7 +43,8 @@ impl ImageStore {
             self.collect(bytes);
         }
         while self.space()?.usable() < bytes {
-            if self.reclaim(bytes, Recent::Remove) == 0 {
+            let is_freed = self.space_source.as_ref().is_some_and(|source| source.free());
+            if !is_freed && self.reclaim(bytes, Recent::Remove) == 0 {
                 return Ok(false);
             }
         }

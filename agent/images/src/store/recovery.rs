@@ -84,6 +84,7 @@ impl ImageStore {
                 max_age: config.max_age,
             },
             disk_reserve_bytes: config.disk_reserve_bytes,
+            space_source: config.space_source.clone(),
             opened_at: Instant::now(),
             excluded,
         })

@@ -152,4 +152,17 @@ async fn power_loss_and_a_full_disk_leave_a_kept_image_intact() {
     let pulled = agent.send(request_as("shop", &image.name().to_string(), &[])).await.unwrap();
     assert!(agent.read(&pulled, "app") == content);
     assert_eq!(kept(&agent).list().unwrap(), [image]);
+
+    // Without the reserve, the image fits as soon as an idle build cache has gone.
+    drop(pulled);
+    let cache = disk.path().join("cache");
+    std::fs::write(&cache, vec![1; 14 << 20]).unwrap();
+    let top = std::fs::File::open(disk.path()).unwrap();
+    let delete_cache = move || std::fs::remove_file(&cache).and_then(|()| top.sync_all()).is_ok();
+    agent.config.space_source = Some(mezzo_agent_images::SpaceSource::new(delete_cache));
+    agent.config.disk_reserve_bytes = 0;
+    agent.restart();
+
+    keep(&agent, "shop", &large).await.unwrap();
+    assert!(!disk.path().join("cache").exists());
 }

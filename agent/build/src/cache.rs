@@ -1,0 +1,300 @@
+//! The named volume that the builds of a role share on an agent.
+//!
+//! | Path | Content |
+//! |---|---|
+//! | `lock` | Each build holds a shared lock. Nothing is removed without the exclusive lock |
+//! | `verified` | The id of the boot in which the layers were last verified |
+//! | `storage/` | Buildah's [`Storage`] |
+//! | `layers/`, `layer-links/` | The compressed [`Layers`] |
+//! | `mounts/` | The directories of `RUN --mount=type=cache` |
+//! | `workspaces/` | The contexts and the temporary files of each build |
+
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
+
+use mezzo_types::format_size;
+use tempfile::TempDir;
+
+use crate::digest::Digest;
+use crate::layers::Layers;
+use crate::storage::Storage;
+
+const LOCK_FILE: &str = "lock";
+const VERIFIED_FILE: &str = "verified";
+const STORAGE_DIR: &str = "storage";
+const MOUNTS_DIR: &str = "mounts";
+const WORKSPACES_DIR: &str = "workspaces";
+
+/// Maximum number of cached steps. Buildah looks at each of them for each step of a build.
+const IMAGES_MAX: usize = 512;
+/// The unit of `st_blocks`.
+const BLOCK_BYTES: u64 = 512;
+
+/// The program that may change the lists of a [`Storage`].
+pub trait ImageRemover {
+    /// Removes images, and those of their ancestors and layers that no other image needs.
+    fn remove_images(&self, storage: &Storage, ids: &[Digest]) -> io::Result<()>;
+}
+
+pub struct Cache {
+    directory: PathBuf,
+    bytes_max: u64,
+    boot_id: String,
+}
+
+impl Cache {
+    pub fn new(directory: &Path, bytes_max: u64, boot_id: String) -> Cache {
+        Cache { directory: directory.to_owned(), bytes_max, boot_id }
+    }
+
+    pub fn storage(&self) -> Storage {
+        Storage::new(self.directory.join(STORAGE_DIR))
+    }
+
+    pub fn layers(&self) -> Layers {
+        Layers::new(&self.directory)
+    }
+
+    pub fn mounts_dir(&self) -> PathBuf {
+        self.directory.join(MOUNTS_DIR)
+    }
+
+    /// Makes the cache fit for a build, and protects its content while the returned file is open.
+    /// Waits for other builds only if the cache is too large, or may be damaged.
+    pub fn lock(&self, remover: &impl ImageRemover) -> io::Result<File> {
+        let lock = File::create(self.directory.join(LOCK_FILE))?;
+
+        if lock.try_lock().is_err() {
+            lock.lock_shared()?;
+            if self.is_verified() && !self.is_too_large().unwrap_or(true) {
+                return Ok(lock);
+            }
+
+            println!("Waiting for the other builds of the role, to clean up their cache");
+            lock.unlock()?;
+            lock.lock()?;
+        }
+
+        self.maintain(remover)?;
+        lock.lock_shared()?;
+        Ok(lock)
+    }
+
+    /// Creates a directory for one build, which must hold the [lock](Self::lock).
+    pub fn workspace(&self) -> io::Result<TempDir> {
+        let parent = self.directory.join(WORKSPACES_DIR);
+        fs::create_dir_all(&parent)?;
+        fs::create_dir_all(self.mounts_dir())?;
+        tempfile::tempdir_in(parent)
+    }
+
+    /// Makes the next build verify the layers.
+    pub fn distrust(&self) {
+        let _ = fs::remove_file(self.directory.join(VERIFIED_FILE));
+    }
+
+    fn maintain(&self, remover: &impl ImageRemover) -> io::Result<()> {
+        remove_tree(&self.directory.join(WORKSPACES_DIR))?;
+
+        // Buildah does not sync the files of a layer, so a power loss can leave them empty.
+        let is_verified = self.is_verified();
+        let storage = self.storage();
+        if storage.remove_containers().is_err() || !(is_verified || is_intact(&storage)) {
+            println!("Clearing the build cache, which is damaged");
+            self.clear()?;
+        }
+
+        if !self.shrink(remover).unwrap_or(false) {
+            let size = format_size(self.bytes_max);
+            println!("Clearing the build cache, which exceeds {size} (agent: --build-cache-size)");
+            self.clear()?;
+        }
+
+        self.layers().retain(&storage.layers()?, SystemTime::now())?;
+        if !is_verified {
+            fs::write(self.directory.join(VERIFIED_FILE), &self.boot_id)?;
+        }
+        Ok(())
+    }
+
+    /// Removes old results if the cache is too large. Returns whether the cache fits then.
+    fn shrink(&self, remover: &impl ImageRemover) -> io::Result<bool> {
+        if !self.is_too_large()? {
+            return Ok(true);
+        }
+
+        let storage = self.storage();
+        let old_results = old_results(&storage)?;
+        if !old_results.is_empty() {
+            println!("Removing old results from the build cache");
+            remover.remove_images(&storage, &old_results)?;
+        }
+        Ok(!self.is_too_large()?)
+    }
+
+    /// If the build is killed meanwhile, the next build removes the remaining files as a workspace.
+    fn clear(&self) -> io::Result<()> {
+        let trash = self.directory.join(WORKSPACES_DIR);
+        fs::create_dir_all(&trash)?;
+
+        for name in [STORAGE_DIR, MOUNTS_DIR] {
+            ignore_missing(fs::rename(self.directory.join(name), trash.join(name)))?;
+        }
+        remove_tree(&trash)
+    }
+
+    fn is_verified(&self) -> bool {
+        fs::read_to_string(self.directory.join(VERIFIED_FILE)).is_ok_and(|id| id == self.boot_id)
+    }
+
+    fn is_too_large(&self) -> io::Result<bool> {
+        let storage = self.storage();
+        let layers = storage.layers()?;
+
+        let sizes = layers.iter().map(|layer| layer.diff_size);
+        let other_sizes = [self.layers().bytes_of(&layers), tree_bytes(self.mounts_dir())];
+        let bytes = sizes.chain(other_sizes).fold(0, u64::saturating_add);
+        Ok(bytes > self.bytes_max || storage.images()?.len() > IMAGES_MAX)
+    }
+}
+
+fn is_intact(storage: &Storage) -> bool {
+    let Ok(mut layers) = storage.layers() else { return false };
+    layers.retain(|layer| layer.diff_digest.is_some());
+
+    if !layers.is_empty() {
+        println!("Verifying the build cache");
+    }
+    layers.iter().all(|layer| storage.write_archive(layer, io::sink()).is_ok())
+}
+
+/// Returns the images of the older half of the layers on which no other layer builds, newest first.
+/// The layers that later builds share, such as those with dependencies, are not among them.
+fn old_results(storage: &Storage) -> io::Result<Vec<Digest>> {
+    let layers = storage.layers()?;
+    let parents: BTreeSet<Digest> = layers.iter().filter_map(|layer| layer.parent).collect();
+    let mut leaves: Vec<Digest> =
+        layers.iter().map(|layer| layer.id).filter(|id| !parents.contains(id)).collect();
+    leaves.truncate(leaves.len() / 2);
+
+    let mut images = storage.images()?;
+    images.retain(|image| image.layer.is_some_and(|layer| leaves.contains(&layer)));
+    Ok(images.iter().rev().map(|image| image.id).collect())
+}
+
+/// Returns the disk space of a directory. Skips the files that other builds remove meanwhile.
+fn tree_bytes(directory: PathBuf) -> u64 {
+    let mut bytes = 0;
+    let mut directories = vec![directory];
+
+    while let Some(directory) = directories.pop() {
+        for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
+            let Ok(metadata) = entry.metadata() else { continue };
+            bytes += metadata.blocks() * BLOCK_BYTES;
+            if metadata.is_dir() {
+                directories.push(entry.path());
+            }
+        }
+    }
+    bytes
+}
+
+fn remove_tree(path: &Path) -> io::Result<()> {
+    ignore_missing(fs::remove_dir_all(path))
+}
+
+fn ignore_missing(result: io::Result<()>) -> io::Result<()> {
+    match result {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        result => result,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::RefCell;
+
+    use super::*;
+    use crate::storage::tests::{add_image, file_of, id_of};
+
+    /// Notes the images that it should remove.
+    #[derive(Default)]
+    struct Requests(RefCell<Vec<Digest>>);
+
+    impl ImageRemover for Requests {
+        fn remove_images(&self, _storage: &Storage, ids: &[Digest]) -> io::Result<()> {
+            self.0.borrow_mut().extend(ids);
+            Ok(())
+        }
+    }
+
+    fn start_build(directory: &TempDir, bytes_max: u64, boot_id: &str) -> (Cache, File) {
+        let cache = Cache::new(directory.path(), bytes_max, boot_id.to_owned());
+        let lock = cache.lock(&Requests::default()).unwrap();
+        (cache, lock)
+    }
+
+    #[test]
+    fn files_of_a_build_are_removed_only_after_it_has_ended() {
+        let directory = tempfile::tempdir().unwrap();
+        let (cache, lock) = start_build(&directory, u64::MAX, "boot");
+        let workspace = cache.workspace().unwrap().keep();
+        add_image(&cache.storage(), "layer", None);
+        let container = file_of(&cache.storage(), "container");
+        fs::create_dir_all(&container).unwrap();
+
+        start_build(&directory, u64::MAX, "boot");
+        assert!(workspace.exists() && container.exists());
+
+        lock.unlock().unwrap();
+        start_build(&directory, u64::MAX, "boot");
+        assert!(!workspace.exists() && !container.exists());
+        assert!(file_of(&cache.storage(), "layer").exists());
+    }
+
+    #[test]
+    fn reboot_clears_only_a_damaged_cache() {
+        let directory = tempfile::tempdir().unwrap();
+        let storage = start_build(&directory, u64::MAX, "first").0.storage();
+        add_image(&storage, "layer", None);
+
+        start_build(&directory, u64::MAX, "second");
+        assert_eq!(storage.images().unwrap().len(), 1);
+
+        fs::write(file_of(&storage, "layer"), "").unwrap();
+        start_build(&directory, u64::MAX, "third");
+        assert_eq!(storage.images().unwrap().len(), 0);
+    }
+
+    #[test]
+    fn large_cache_loses_its_old_results_and_then_everything() {
+        let directory = tempfile::tempdir().unwrap();
+        let cache = Cache::new(directory.path(), 10, "boot".to_owned());
+        add_image(&cache.storage(), "dependencies", None);
+        for version in ["v1", "v2", "v3", "v4"] {
+            add_image(&cache.storage(), version, Some("dependencies"));
+        }
+        let requests = Requests::default();
+
+        cache.lock(&requests).unwrap();
+
+        assert_eq!(requests.0.into_inner(), [id_of("v2"), id_of("v1")]);
+        assert!(!cache.storage().directory().exists());
+    }
+
+    #[test]
+    fn cache_mounts_count_towards_the_size() {
+        let directory = tempfile::tempdir().unwrap();
+        let cache = Cache::new(directory.path(), 1 << 19, "boot".to_owned());
+        fs::create_dir_all(cache.mounts_dir().join("id")).unwrap();
+        fs::write(cache.mounts_dir().join("id/file"), vec![1; 1 << 20]).unwrap();
+
+        cache.lock(&Requests::default()).unwrap();
+
+        assert!(!cache.mounts_dir().exists());
+    }
+}
