@@ -908,6 +908,8 @@ export type Volume = {
   persistent?: PersistentVolume;
   external?: ExternalVolume;
   secret?: string;
+  image?: string;
+  imageFile?: string;
   mode?: VolumeMode;
 };
 

@@ -15,6 +15,9 @@ pub struct Request {
     /// True if the plan is followed by a [trial](crate::Scheduler::try_out). Like the trial, the
     /// plan then reports each missing image and secret as an error of its app.
     pub must_start: bool,
+    /// True if the plan is never started, so that it may name
+    /// [unbuilt images](mezzo_apps_model::unbuilt_image).
+    pub allows_unbuilt_images: bool,
     /// Takes the images that the tags name now: for all apps without data, and for the apps with
     /// these ids or last segments.
     pub pull: Option<BTreeSet<String>>,

@@ -94,8 +94,8 @@ pub enum IpcMode {
     ShareParent,
 }
 
-/// A directory or file in the container. Exactly one of `host_path`, `persistent`, `external` and
-/// `secret` is set.
+/// A directory or file in the container. Exactly one of `host_path`, `persistent`, `external`,
+/// `secret` and `image` is set.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
 #[serde(default, rename_all = "camelCase")]
@@ -111,6 +111,12 @@ pub struct Volume {
     /// Name of an entry of the app's `secrets`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub secret: Option<String>,
+    /// Name of an image with its digest. Marathon has no such volumes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub image: Option<String>,
+    /// Name of a file in the root directory of `image`, which is mounted instead of all its files.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub image_file: Option<String>,
     /// Set for all volumes except secrets.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub mode: Option<VolumeMode>,
@@ -140,6 +146,16 @@ impl Volume {
     /// Returns a file with the entry `key` of the app's `secrets`.
     pub fn secret(container_path: &str, key: &str) -> Volume {
         Volume { secret: Some(key.to_owned()), ..Volume::at(container_path) }
+    }
+
+    /// Returns a read-only mount of an image, or of one `file` of that image.
+    pub fn image(container_path: &str, image: &str, file: Option<&str>) -> Volume {
+        Volume {
+            image: Some(image.to_owned()),
+            image_file: file.map(str::to_owned),
+            mode: Some(VolumeMode::Ro),
+            ..Volume::at(container_path)
+        }
     }
 
     fn at(container_path: &str) -> Volume {

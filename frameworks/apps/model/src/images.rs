@@ -10,7 +10,25 @@ use crate::{App, Engine, task};
 /// release's first task will report. An image without an entry is not pinned.
 pub type ImageDigests = BTreeMap<String, Option<String>>;
 
+/// Takes the place of the digest in the name of an image that is not built yet.
+const UNBUILT_SUFFIX: &str = "@unbuilt";
+
+/// Returns the text that stands for the image `name` until it is built. Only a dry run accepts it.
+pub fn unbuilt_image(name: &str) -> String {
+    format!("{name}{UNBUILT_SUFFIX}")
+}
+
+/// Returns whether `image` comes from [`unbuilt_image`].
+pub fn is_unbuilt_image(image: &str) -> bool {
+    image.ends_with(UNBUILT_SUFFIX)
+}
+
 impl App {
+    /// Returns the names of the images that the app mounts as volumes. Each name has its digest.
+    pub fn volume_images(&self) -> impl Iterator<Item = &str> {
+        self.volumes().iter().filter_map(|volume| volume.image.as_deref())
+    }
+
     /// Returns the names of the images, each with its `forcePullImage`.
     pub fn image_names(&self) -> impl Iterator<Item = (&String, bool)> {
         let of_app = self.docker().map(|docker| (&docker.image, docker.force_pull_image));

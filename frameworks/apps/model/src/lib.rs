@@ -90,7 +90,7 @@ pub use file::{ConfigFile, FileMode, FileModeError, FileOwner};
 pub use haproxy::{IgnoredLabel, LabelRoutes};
 pub use host_name::is_host_name;
 pub use image_volumes::{DeclaredImage, ImageVolumes};
-pub use images::ImageDigests;
+pub use images::{ImageDigests, is_unbuilt_image, unbuilt_image};
 pub use invalid::{Detail, Invalid};
 pub use job::{Job, Overlap, Schedule};
 pub use lifecycle::Lifecycle;

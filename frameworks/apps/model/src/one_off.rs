@@ -107,7 +107,7 @@ impl App {
             (Some(external), _) => is_read_only || external.shared,
             // A relative path lies in a persistent volume.
             (_, Some(path)) => path.starts_with('/') && (is_read_only || !self.is_singleton()),
-            _ => volume.secret.is_some(),
+            _ => volume.secret.is_some() || volume.image.is_some(),
         }
     }
 }

@@ -107,6 +107,12 @@ impl PathId {
         group.is_root() || rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
     }
 
+    /// Returns whether `name` is this id, or its last segments.
+    pub fn has_name(&self, name: &str) -> bool {
+        let group = self.as_str().strip_suffix(name);
+        group.is_some_and(|group| group.is_empty() || group.ends_with('/'))
+    }
+
     /// Returns the form with which task ids begin: `shop_web` for `/shop/web`.
     pub fn safe_name(&self) -> String {
         self.0[1..].replace('/', "_")

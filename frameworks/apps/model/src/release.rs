@@ -91,6 +91,13 @@ impl App {
     /// to other ports. No removed remembered route returns.
     pub fn with_release_of(&self, earlier: &App) -> App {
         let mut joined = App::join(earlier, self);
+        // The answer about an image is stored among the settings, but belongs to that image.
+        if let (Some(own), Some(former)) =
+            (&mut joined.mezzo.image_volumes, &earlier.mezzo.image_volumes)
+        {
+            own.declared.clone_from(&former.declared);
+        }
+
         let has_known_ports =
             self.labels.contains_key(COMPOSE_SERVICE_LABEL) && !self.uses_host_network();
         // The releases may order their ports differently.
@@ -131,6 +138,7 @@ impl App {
     pub fn same_code(&self, other: &App) -> bool {
         let mut containers = self.containers.iter().zip(&other.containers);
         self.pinned_images() == other.pinned_images()
+            && self.volume_images().eq(other.volume_images())
             && (&self.cmd, &self.args, &self.executor) == (&other.cmd, &other.args, &other.executor)
             && (&self.env, &self.secrets) == (&other.env, &other.secrets)
             && self.fetch == other.fetch
@@ -142,9 +150,12 @@ impl App {
     /// Returns a hash of the parts that [`same_code`](Self::same_code) compares, without the
     /// secrets.
     pub fn code_hash(&self) -> String {
+        let mut images = self.pinned_images();
+        images.extend(self.volume_images().map(str::to_owned));
+
         let files = Vec::from_iter(self.mezzo.all_files());
         let process = (&self.cmd, &self.args, &self.executor, &self.env, &self.fetch);
-        let code = (self.pinned_images(), process, files, &self.containers);
+        let code = (images, process, files, &self.containers);
         format!("{:x}", Sha256::digest(serde_json::to_vec(&code).unwrap_or_default()))
     }
 

@@ -40,6 +40,7 @@ pub(super) fn apply(state: &mut State, call: &mut Call) -> Reply {
     call.request.pull = pull;
     call.request.pauses_on_failure = pause_on_failure;
     call.request.must_start = must_start;
+    call.request.allows_unbuilt_images = dry_run;
 
     // Report a missing or existing app first, because it can cause misleading errors in the parser.
     if mode != ApplyMode::Replace

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use mezzo_apps_model::{App, DeclaredImage, ImageDigests, Invalid, PathId};
+use mezzo_apps_model::{App, DeclaredImage, ImageDigests, Invalid, PathId, is_unbuilt_image};
 use mezzo_proto::v1;
 use mezzo_proto::v1::master::ImageDetails;
 use mezzo_types::AgentId;
@@ -81,7 +81,7 @@ impl<'a> ImageChoice<'a> {
         let mut choice =
             ImageChoice { request, refusal: None, query: ImageQuery::new(), warnings: Vec::new() };
         for name in request.pull.iter().flatten() {
-            let count = draft.apps.keys().filter(|id| has_name(id, name)).count();
+            let count = draft.apps.keys().filter(|id| id.has_name(name)).count();
             if count != 1 {
                 return Err(Error::PullTarget { name: name.clone(), count });
             }
@@ -90,6 +90,15 @@ impl<'a> ImageChoice<'a> {
         let mut project_digests = ImageDigests::new();
         for stored in draft.apps.keys().filter_map(|id| draft.catalog.app(id)) {
             project_digests.extend(stored.image_digests.clone());
+        }
+
+        if !request.allows_unbuilt_images {
+            for app in draft.apps.values().flatten() {
+                let names = app.image().into_iter().chain(app.volume_images());
+                for name in names.filter(|name| is_unbuilt_image(name)) {
+                    choice.refuse(app, name, "it is not built yet, so only a dry run can name it");
+                }
+            }
         }
 
         let mut chosen = Vec::new();
@@ -169,7 +178,8 @@ impl<'a> ImageChoice<'a> {
         // A name without a digest may stand for another image by now.
         let is_known = settings.declared.as_ref().is_some_and(|known| known.image == name)
             && (is_unchanged || name.contains('@'));
-        if !is_known {
+        // Until the build, the settings of the previous image are the best estimate.
+        if !is_known && !is_unbuilt_image(&name) {
             let Some(details) = self.inspect(app, &name, workload) else { return Ok(()) };
             settings.declared = Some(DeclaredImage::new(name, details));
             app.mezzo.image_volumes = Some(settings);
@@ -237,7 +247,7 @@ impl<'a> ImageChoice<'a> {
         let forces_pull = app.image_names().any(|(image, forces)| image == name && forces);
         let is_unpinned = !app.image_digests.contains_key(name)
             && old.is_some_and(|old| old.image_names().any(|(image, _)| image == name));
-        let is_named = pull.iter().flatten().any(|name| has_name(&app.id, name));
+        let is_named = pull.iter().flatten().any(|name| app.id.has_name(name));
         let is_pulled = is_named || (pull.is_some() && !app.has_data());
 
         if name.contains('@') {
@@ -325,10 +335,6 @@ fn share_digests(app: &mut App, workload: Option<&Workload>, project_digests: &I
             app.image_digests.entry(name).or_insert_with(|| digest.clone());
         }
     }
-}
-
-fn has_name(id: &PathId, name: &str) -> bool {
-    id.as_str().strip_suffix(name).is_some_and(|group| group.is_empty() || group.ends_with('/'))
 }
 
 /// Returns whether `app` needs no new instances, because it has the newest or the stable release.

@@ -196,7 +196,12 @@ fn volume(app: &App, volume: &Volume) -> v1::Volume {
         container_path: volume.container_path.clone(),
         host_path: volume.host_path.clone(),
         source: of_secret.or(named),
-        ..v1::Volume::default()
+        image: volume.image.clone().map(|name| v1::Image {
+            r#type: v1::image::Type::Docker as i32,
+            docker: Some(v1::image::Docker { name, ..Default::default() }),
+            ..Default::default()
+        }),
+        image_file: volume.image_file.clone(),
     }
 }
 

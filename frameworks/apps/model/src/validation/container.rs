@@ -77,15 +77,29 @@ fn fields(app: &App, container: &Container, errors: &mut Invalid) {
 }
 
 fn volume(app: &App, volume: &Volume, errors: &mut Invalid) {
-    let Volume { container_path: path, host_path, persistent, external, secret: name, mode } =
-        volume;
+    let Volume {
+        container_path: path,
+        host_path,
+        persistent,
+        external,
+        secret: name,
+        image,
+        image_file,
+        mode,
+    } = volume;
     text(errors, "/containerPath", path);
 
-    let sources = [host_path.is_some(), persistent.is_some(), external.is_some(), name.is_some()];
+    let sources = [
+        host_path.is_some(),
+        persistent.is_some(),
+        external.is_some(),
+        name.is_some(),
+        image.is_some(),
+    ];
     errors.require(
         is_exactly_one(sources),
         "",
-        "needs exactly one of hostPath, persistent, external and secret",
+        "needs exactly one of hostPath, persistent, external, secret and image",
     );
 
     if let Some(path) = host_path {
@@ -94,6 +108,12 @@ fn volume(app: &App, volume: &Volume, errors: &mut Invalid) {
     if let Some(name) = name {
         secret(app, errors, "", name);
     }
+
+    // Releases do not pin the tags of volumes, so a rollback could get other files.
+    if let Some(image) = image {
+        errors.require(image.contains('@'), "/image", "needs a digest, as in NAME@sha256:HEX");
+    }
+    errors.require(image.is_some() || image_file.is_none(), "/imageFile", "needs an image");
 
     if let Some(persistent) = persistent {
         let is_name = !path.contains(['/', '#']) && !matches!(path.as_str(), "." | "..");

@@ -26,6 +26,25 @@ fn app_without_a_container_gets_its_files() {
 }
 
 #[test]
+fn image_volume_needs_a_digest_and_counts_as_code() {
+    let mounting = |image: &str| {
+        let volume =
+            json!({ "containerPath": "a", "image": image, "imageFile": "file", "mode": "RO" });
+        define(&json!({ "container": { "type": "MESOS", "volumes": [volume] } }), &Value::Null)
+    };
+    assert!(mounting("files:1").is_err());
+
+    let [first, second] = ["files@sha256:1", "files@sha256:2"].map(|name| mounting(name).unwrap());
+    assert!(!first.same_code(&second) && first.code_hash() != second.code_hash());
+
+    let request = first.container_request().unwrap();
+    let VolumeSource::ImageFile { image, name } = &request.volumes[0].source else {
+        panic!("{request:?}")
+    };
+    assert_eq!((image.name.as_str(), name.as_str()), ("files@sha256:1", "file"));
+}
+
+#[test]
 fn warns_about_unknown_variables_of_templates() {
     let warning = |content: &str, template: bool| {
         let file = json!({ "path": "a", "content": content, "template": template });

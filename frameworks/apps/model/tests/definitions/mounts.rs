@@ -102,3 +102,17 @@ fn image_gets_volumes_where_nothing_else_is_mounted() {
     let run = app.to_one_off("/shop/app-run".parse().unwrap(), command).unwrap();
     assert_eq!(run.volume_keys(0), app.volume_keys(0));
 }
+
+/// Regression test: backups saved the `VOLUME`s of the image that the rollback had replaced.
+#[test]
+fn rollback_restores_the_answer_about_the_earlier_image() {
+    let [earlier, later] = ["db:1", "db:2"].map(|image| {
+        let fields = json!({ "container": { "docker": { "image": image } }, "mezzo": { "imageVolumes": {} } });
+        let mut app = mounting(json!({}), fields).unwrap();
+        let declared = DeclaredImage::new(image.into(), &ImageDetails::default());
+        app.mezzo.image_volumes.as_mut().unwrap().declared = Some(declared);
+        app
+    });
+
+    assert_eq!(later.with_release_of(&earlier), earlier);
+}
