@@ -8,6 +8,7 @@ mod acme;
 mod apps;
 mod backups;
 mod breakage;
+mod built_images;
 mod call;
 mod certificates;
 mod changes;
@@ -92,6 +93,7 @@ impl Api for Node {
 
         let Some(state) = state else { return Families::default() };
         let mut families = series::collect(&state.core, state.now(), &self.routers);
+        series::add_images(&mut families, &state.image_report());
         if let Some(backup) = state.masters_backup.get() {
             series::add_masters_backup(&mut families, backup, state.now());
         }
@@ -137,6 +139,11 @@ async fn answer(
             let audit = start_audit(&call);
             finish_audit(audit, notifications::test(leader, call).await)
         }
+        Handler::KeepImage => {
+            let audit = start_audit(&call);
+            finish_audit(audit, built_images::keep(node, leader, call, &head.headers, body).await)
+        }
+        Handler::ImagesOnlyOn => built_images::only_on(leader, call).await,
         Handler::Report => routes::report(node, leader, call, &head.headers, body).await,
         Handler::Network => network::status(leader, call).await,
         Handler::Journal => journal::list(leader, call).await,

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use mezzo_access::SchedulerKind;
-use mezzo_types::parse_duration;
+use mezzo_types::{parse_duration, parse_size};
 
 /// Settings of the app scheduler. All copies must have the same settings, apart from their
 /// addresses.
@@ -95,6 +95,12 @@ pub struct Flags {
     #[arg(long, value_name = "TIME", default_value = "5mins", value_parser = parse_duration)]
     #[arg(help_heading = "Apps")]
     pub task_launch_timeout: Duration,
+
+    /// Maximum size of the built images of a top-level role and its sub-roles. A layer that several
+    /// images share counts once, and copies do not count.
+    #[arg(long, value_name = "SIZE", default_value = "20GB", value_parser = parse_size)]
+    #[arg(help_heading = "Apps")]
+    pub image_storage_per_role: u64,
 
     #[command(flatten)]
     pub shell: mezzo_scheduler_shell::Flags,

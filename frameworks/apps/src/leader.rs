@@ -1,5 +1,9 @@
 //! Connects the core to the masters, the routers and the subscribers.
 
+mod background;
+mod directory;
+mod image_calls;
+mod keep_waiters;
 mod pulls;
 pub(crate) mod quotas;
 mod state;
@@ -103,8 +107,9 @@ impl Framework for Apps {
         if let Some(usage) = state.usage_reader.take() {
             state.core.handle(state.now(), Input::Usage(usage));
         }
-        while let Some(pulled) = state.puller.take() {
-            state.core.handle(state.now(), pulled);
+        state.update_image_agents();
+        while let Some(result) = state.background.take() {
+            state.core.handle(state.now(), result);
         }
         state.core.handle_timeout(state.now());
 
@@ -175,7 +180,10 @@ impl Apps {
                 state.send_endpoints(&id);
             }
             Effect::TakeInventory => self.take_inventory(state, term).await,
-            Effect::Pull(pull) => state.puller.start(pull, term),
+            Effect::Pull(pull) => state.start_pull(pull, term),
+            Effect::ListAgents => state.list_agents(term),
+            Effect::CallAgent(call) => state.call_agent(call, term),
+            Effect::ImageKept(task, outcome) => state.keep_waiters.finish(&task, outcome),
             Effect::ReadRequests(id) => state.read_requests(id),
             Effect::ReadQuotas => match quotas::read(&term.master).await {
                 Ok(quotas) => state.core.handle(state.now(), Input::Quotas(quotas)),

@@ -7,12 +7,12 @@ use mezzo_apps_model::{App, PathId, Timestamp};
 use mezzo_journal::{Kind, Note, Subject, SubjectKind};
 use mezzo_text::{age, truncated};
 
+use crate::listing::first_of;
 use crate::{Check, Finding, Survey};
 
 pub const CHECK: Check = Check("backups");
 
-/// Maximum number and length of the names in a finding, which keep the report on one screen.
-const NAMES_MAX: usize = 3;
+/// Maximum length of a name in a finding, which keeps the report on one screen.
 const NAME_CHARS_MAX: usize = 80;
 
 /// The state of a set's backups, from the worst to the best.
@@ -196,14 +196,6 @@ fn app_of(set: &DataSet) -> &PathId {
 fn key_of(set: &DataSet) -> String {
     let volume = set.volumes.first().map_or("", String::as_str);
     format!("{}:{volume}", set.owner).replace('/', "%2F")
-}
-
-fn first_of(mut names: Vec<String>, separator: &str) -> String {
-    if names.len() > NAMES_MAX {
-        let omitted = names.split_off(NAMES_MAX).len();
-        names.push(format!("and {omitted} more"));
-    }
-    names.join(separator)
 }
 
 #[cfg(test)]

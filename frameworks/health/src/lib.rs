@@ -12,6 +12,8 @@ mod conditions;
 mod debounce;
 mod finding;
 pub mod https;
+pub mod images;
+mod listing;
 pub mod machines;
 pub mod masters;
 pub mod masters_backup;

@@ -20,6 +20,14 @@ pub enum Bug {
     RestartsBeforeSwitch,
     /// Takes a finished task as proof that its agent has paused the writers.
     AssumesPause,
+    /// Removes the built images that only earlier versions of apps name.
+    RemovesImagesOfRollbacks,
+    /// Does not replace the copies on a drained agent.
+    ReliesOnDrainedHolders,
+    /// Leaves the built images without a record on an agent that returns.
+    KeepsOrphanedImages,
+    /// Lets an app name the built image of another role.
+    IgnoresRoleOfImage,
 }
 
 #[cfg(feature = "deliberate-bugs")]

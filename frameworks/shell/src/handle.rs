@@ -106,6 +106,11 @@ impl<S: Send + Sync + 'static> Handle<S> {
         self.wakeup.notify_one();
     }
 
+    /// Waits until this leader's term has ended.
+    pub async fn ended(&self) {
+        self.jobs.closed().await;
+    }
+
     /// Names the full disk, if that is why a round has not finished.
     fn explain(&self, error: DispatchError) -> DispatchError {
         match self.lease.disk_shortage() {

@@ -9,8 +9,8 @@ use mezzo_proto::v1::TaskState::{
     TaskDropped, TaskFailed, TaskGone, TaskGoneByOperator, TaskKilling, TaskLost, TaskRunning,
     TaskUnknown, TaskUnreachable,
 };
-use mezzo_proto::v1::master::response::GetState;
 use mezzo_proto::v1::master::response::get_executors::Executor;
+use mezzo_proto::v1::master::response::{GetAgents, GetState, get_agents};
 use mezzo_proto::v1::offer::Operation;
 use mezzo_proto::v1::scheduler::event::AgentConditions;
 use mezzo_proto::v1::scheduler::{Call, Demand};
@@ -165,6 +165,22 @@ impl<I> Master<I> {
         state
     }
 
+    /// Returns the answer to GET_AGENTS, with the unreachable agents and the conditions.
+    pub fn listed_agents(&self) -> GetAgents {
+        let mut listed = GetAgents::default();
+        for (index, agent) in self.agents.iter().enumerate().filter(|(_, agent)| !agent.is_gone) {
+            let entry = agent.entry(&self.total(index));
+            if agent.is_unreachable {
+                let away = get_agents::Away { agent_info: entry.agent_info, since: None };
+                listed.unreachable_agents.push(away);
+            } else {
+                listed.agents.push(entry);
+                listed.conditions.push(agent.condition());
+            }
+        }
+        listed
+    }
+
     /// Returns the next time at which a filter ends or a task moves on.
     pub fn next_deadline_ms(&self) -> Option<u64> {
         let filters = self.agents.iter().map(|agent| agent.refused_until_ms);
@@ -217,10 +233,12 @@ impl<I> Master<I> {
             self.send(Event::Update(status(&id, Some(self.agents[agent].id.clone()), TaskLost)));
         }
 
-        let Agent { id, hostname, ip, rack, free, .. } = std::mem::take(&mut self.agents[agent]);
+        let Agent { id, hostname, architecture, ip, rack, free, .. } =
+            std::mem::take(&mut self.agents[agent]);
         self.send(Event::AgentRemoved(id.into()));
         let id = v1::AgentId { value: format!("{agent}-{}", self.next_id()) };
-        self.agents[agent] = Agent { id, hostname, ip, rack, free, ..Agent::default() };
+        self.agents[agent] =
+            Agent { id, hostname, architecture, ip, rack, free, ..Agent::default() };
     }
 
     pub fn set_unreachable(&mut self, agent: usize, is_unreachable: bool) {

@@ -112,6 +112,7 @@ export type Apply = {
   pull?: Array<string>;
   pauseOnFailure?: boolean;
   mustStart?: boolean;
+  savedImages?: Array<DeclaredImage>;
 };
 
 export type ApplyMode = "replace" | "edit" | "create" | "update";

@@ -234,8 +234,12 @@ impl Definitions {
 }
 
 fn request(apps: impl IntoIterator<Item = App>) -> Apply {
-    let definitions = apps.into_iter().map(|app| {
-        let mut fields = show::own_fields(&app);
+    let apps = Vec::from_iter(apps);
+    let saved_images =
+        apps.iter().filter_map(|app| app.mezzo.image_volumes.as_ref()?.declared.clone());
+
+    let definitions = apps.iter().map(|app| {
+        let mut fields = show::own_fields(app);
         // The scheduler derives these checks from `mezzo.healthcheck`, which they would replace.
         if app.mezzo.healthcheck.is_some() {
             fields["healthChecks"] = Value::Null;
@@ -244,7 +248,12 @@ fn request(apps: impl IntoIterator<Item = App>) -> Apply {
     });
 
     let message = Some("restored from a backup".to_owned());
-    Apply { definition: definitions.collect(), message, ..Apply::default() }
+    Apply {
+        definition: definitions.collect(),
+        message,
+        saved_images: Some(saved_images.collect()),
+        ..Apply::default()
+    }
 }
 
 fn reason(error: RequestError) -> String {

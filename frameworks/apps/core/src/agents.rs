@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use mezzo_apps_model::PathId;
 use mezzo_types::{AgentId, OfferId};
 
-use crate::{Instance, InstanceId};
+use crate::{Instance, InstanceId, index};
 
 #[derive(Default)]
 pub(crate) struct Agents {
@@ -33,10 +33,10 @@ impl Agents {
     }
 
     pub fn remove(&mut self, instance: &Instance) {
-        remove(&mut self.instances, &instance.agent.id, &instance.id);
+        index::remove(&mut self.instances, &instance.agent.id, &instance.id);
         if let Some(agent) = instance.kept_place() {
             self.have_places_changed = true;
-            remove(&mut self.places, &agent.id, &instance.id);
+            index::remove(&mut self.places, &agent.id, &instance.id);
         }
     }
 
@@ -89,13 +89,5 @@ impl Agents {
     pub fn cancel_drains(&mut self, matches: impl Fn(&OfferId) -> bool) -> Vec<AgentId> {
         let cancelled = self.drains.extract_if(.., |_, drain| matches(&drain.inverse_offer));
         cancelled.map(|(agent, _)| agent).collect()
-    }
-}
-
-fn remove(index: &mut BTreeMap<AgentId, BTreeSet<InstanceId>>, agent: &AgentId, id: &InstanceId) {
-    let Some(ids) = index.get_mut(agent) else { return };
-    ids.remove(id);
-    if ids.is_empty() {
-        index.remove(agent);
     }
 }

@@ -16,6 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use mezzo_apps_model::{App, ImageDigests, PathId, Timestamp};
+use mezzo_builds::BuiltImage;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use address::Address;
@@ -119,6 +120,19 @@ impl Catalog {
     /// Returns the current definition of an app, or else the last definition before its removal.
     pub(crate) fn last_definition(&self, id: &PathId) -> Option<Arc<App>> {
         self.histories.get(id)?.times().rev().find_map(|time| self.app_version(id, time))
+    }
+
+    /// Returns the built images of all stored versions of an app, each with its version.
+    pub(crate) fn built_images(
+        &self,
+        id: &PathId,
+    ) -> impl Iterator<Item = &(Timestamp, BuiltImage)> + use<'_> {
+        self.histories.get(id).into_iter().flat_map(History::built_images)
+    }
+
+    /// Returns the current and the removed apps that have [`built_images`](Self::built_images).
+    pub(crate) fn apps_with_built_images(&self) -> impl Iterator<Item = &PathId> {
+        self.histories.keys().filter(|id| self.built_images(id).next().is_some())
     }
 
     /// Enters digests into all versions that have an app's current release. The app gets no new

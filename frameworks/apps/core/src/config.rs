@@ -51,6 +51,9 @@ pub struct Config {
     pub stored_bytes_max: usize,
     /// Maximum size of a [`Batch`](crate::Batch). A value has at most half of this size.
     pub batch_bytes_max: usize,
+    /// Maximum size of the built images of a top-level role and its sub-roles. Each blob counts
+    /// once, regardless of its copies.
+    pub image_bytes_max: usize,
 }
 
 impl Config {
@@ -88,6 +91,7 @@ impl Default for Config {
             maintenance_lead: Duration::from_secs(300),
             stored_bytes_max: 200 << 20,
             batch_bytes_max: 4 << 20,
+            image_bytes_max: 20 << 30,
         }
     }
 }

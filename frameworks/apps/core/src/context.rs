@@ -13,6 +13,7 @@ use mezzo_toolkit::PortRotation;
 use mezzo_types::{AgentId, IdSource, Now, ProblemKind};
 
 use crate::agents::Agents;
+use crate::built_images::{BuiltImages, Doubt};
 use crate::census::Census;
 use crate::kept_volumes::KeptVolumes;
 use crate::last_restore::LastRestore;
@@ -56,6 +57,7 @@ pub(crate) struct Context {
     pub retired: RetiredReservations,
     pub volumes: ProjectVolumes,
     pub histories: VolumeHistories,
+    pub images: BuiltImages,
     /// The apps and indexes of the instances whose persistent volumes an operation has locked.
     pub locked_instances: BTreeSet<(PathId, u32)>,
     pub growth: VolumeGrowth,
@@ -77,7 +79,7 @@ pub(crate) struct Context {
     pub quotas: QuotaReading,
     /// Size of the launches of the current round, by role.
     pub launch_bytes: Budget<String>,
-    timers: Timers,
+    timers: Timers<Timer>,
     effects: VecDeque<Effect>,
 }
 
@@ -91,6 +93,7 @@ impl Context {
         engine: Engine,
     ) -> Context {
         Context {
+            images: BuiltImages::new(&config, now),
             config,
             now,
             region: None,
@@ -170,6 +173,21 @@ impl Context {
         self.last_restore.is_later_than(id) || self.has_unreadable_records(&id.app)
     }
 
+    /// Returns the extent to which the records of built images and their apps may be incomplete.
+    pub fn image_doubt(&self) -> Doubt {
+        // A scheduler without launches may be unable to store a removal.
+        if self.config.no_launches
+            || !self.engine.holds.is_empty()
+            || self.engine.search.recovery(self.now) != Recovery::Over
+        {
+            Doubt::Apps
+        } else if self.last_restore.lacks_agents() {
+            Doubt::Agents
+        } else {
+            Doubt::None
+        }
+    }
+
     pub fn has_unreadable_records(&self, app: &PathId) -> bool {
         self.engine.holds.get(app).is_some_and(|hold| !hold.unreadable().is_empty())
     }
@@ -219,9 +237,7 @@ impl Context {
 
     /// Lets a timer fire after at most `delay`, whether it is running or not.
     pub fn ensure_timer(&mut self, timer: Timer, delay: Duration) {
-        if self.timers.deadline(&timer).is_none_or(|deadline| deadline > self.now.plus(delay)) {
-            self.set_timer(timer, Some(delay));
-        }
+        self.timers.bring_forward(timer, self.now.plus(delay));
     }
 
     pub fn pop_due_timer(&mut self) -> Option<Timer> {
@@ -250,7 +266,8 @@ impl Context {
     }
 
     pub fn poll_timeout(&self) -> Option<u64> {
-        let deadlines = [self.engine.poll_timeout(), self.timers.next_deadline()];
+        let deadlines =
+            [self.engine.poll_timeout(), self.timers.next_deadline(), self.images.poll_timeout()];
         deadlines.into_iter().flatten().min()
     }
 
@@ -281,6 +298,10 @@ impl Context {
         }
         if std::mem::take(&mut self.needs_quotas) && self.is_subscribed() {
             return Some(Effect::ReadQuotas);
+        }
+
+        if let Some(effect) = self.images.poll_effect() {
+            return Some(effect);
         }
 
         if let Some(demands) = self.engine.demands.poll_list(self.now) {

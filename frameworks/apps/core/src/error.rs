@@ -6,7 +6,9 @@ use mezzo_limits::Excess;
 use mezzo_toolkit::master_limits::{ROLE_LIST_BYTES_MAX, ROLES_MAX, SizeError};
 use mezzo_types::TaskId;
 
-use crate::{DeploymentId, DomainError, InstanceId, OperationError, TransferError, VolumeId};
+use crate::{
+    DeploymentId, DomainError, ImageError, InstanceId, OperationError, TransferError, VolumeId,
+};
 
 /// The reason why a request was refused. The request changed nothing.
 #[derive(Debug, thiserror::Error)]
@@ -65,6 +67,8 @@ pub enum Error {
     Volume(#[from] VolumeError),
     #[error(transparent)]
     Transfer(#[from] TransferError),
+    #[error(transparent)]
+    Image(#[from] ImageError),
     #[error(transparent)]
     Operation(#[from] OperationError),
     #[error("App '{0}' has no kept volumes")]

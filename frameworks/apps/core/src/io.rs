@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use mezzo_apps_model::api::{RunCommand, StartTransfer};
+use mezzo_apps_model::built::{BuildTaskId, KeptImage};
 use mezzo_apps_model::routing::RouterSettings;
 use mezzo_apps_model::{App, Definitions, Direction, PathId, Timestamp};
 use mezzo_journal::Report;
@@ -11,8 +12,8 @@ use mezzo_proto::v1;
 use mezzo_types::{AgentId, FrameworkId, OfferId};
 
 use crate::{
-    Claim, DeploymentId, DiskReading, Event, InstanceId, Listing, Quotas, RequestLoad, Usage,
-    VolumeId,
+    Claim, DeploymentId, DiskReading, Event, ImageAgents, ImageCall, ImageError, InstanceId,
+    Listing, Quotas, RequestLoad, StoredImage, Usage, VolumeId,
 };
 
 /// An event of the subscription. The framework needs the capabilities `PARTITION_AWARE`,
@@ -47,6 +48,11 @@ pub enum Input {
     /// The answer to [`Effect::Pull`], with the reason why the agent cannot get an image. An agent
     /// that is too old for the call counts as a success.
     Pulled(Pull, Result<(), String>),
+    /// The master's agents. The shell passes them whenever they differ from
+    /// [`image_agents`](crate::Scheduler::image_agents).
+    ImageAgents(ImageAgents),
+    /// The answer to [`Effect::CallAgent`], or the reason why the call has failed.
+    AgentAnswered(ImageCall, Result<Vec<StoredImage>, String>),
     /// A router holds a request for the app. This starts one instance of a sleeping app, and
     /// changes no other app.
     Wake(PathId),
@@ -62,6 +68,8 @@ pub enum Input {
 pub struct Pull {
     pub app: Arc<App>,
     pub agent: AgentId,
+    /// The images as a launch would name them.
+    pub images: Vec<v1::Image>,
 }
 
 /// A request that changes definitions; see [`Scheduler::plan`](crate::Scheduler::plan).
@@ -192,6 +200,12 @@ pub enum Effect {
     ReadUsage(BTreeSet<AgentId>),
     /// Starts a download. [`Input::Pulled`] must follow in any case.
     Pull(Pull),
+    /// Asks the master for its agents. [`Input::ImageAgents`] follows if they have changed.
+    ListAgents,
+    /// Calls an agent about its built images. [`Input::AgentAnswered`] must follow in any case.
+    CallAgent(ImageCall),
+    /// Answers the clients that wait for the [image of a task](crate::Scheduler::keep_image).
+    ImageKept(BuildTaskId, Result<KeptImage, ImageError>),
     /// Informs the subscribers of the event stream.
     Event(Event),
 }

@@ -27,6 +27,7 @@
 //! | `transfers` | None; locks a volume during an import or an export |
 //! | `operations` | Backups, restores and moves, with their tasks; the schedules, and the storage of each role |
 //! | `volume_history` | The last backup of each volume, and the origin of its data |
+//! | `built_images` | The images that the cluster has built, the apps that need them, and the agents that keep them |
 //! | `census` | The unknown tasks that may use those volumes after a restore |
 //! | `volume_writers` | Instances by the external volumes to which they write |
 //! | `volume_deletions` | None; stores the engine's requests to delete volumes |
@@ -37,6 +38,7 @@
 
 mod agents;
 mod autoscaler;
+mod built_images;
 mod catalog;
 mod census;
 mod chronicle;
@@ -45,6 +47,7 @@ mod context;
 mod deployments;
 mod error;
 mod event;
+mod index;
 mod instance;
 mod io;
 mod kept_volumes;
@@ -80,6 +83,7 @@ mod workloads;
 use mezzo_toolkit::calls;
 
 pub use autoscaler::{RequestLoad, TaskUsage, Usage};
+pub use built_images::{ImageAgents, ImageCall, ImageError, ImageWork, StoredImage};
 pub use catalog::{Catalog, Claim, DomainError, Group, GroupSettings};
 pub use config::Config;
 pub use deployments::Deployment;

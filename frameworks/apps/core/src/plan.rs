@@ -2,6 +2,7 @@
 
 mod aliases;
 mod basis;
+mod built_images;
 mod carry_over;
 mod draft;
 mod images;
@@ -25,6 +26,7 @@ use mezzo_types::Uuid16;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use basis::Basis;
+pub(crate) use built_images::MissingImage;
 pub(crate) use carry_over::{CarriedService, CarryOver};
 pub(crate) use draft::Draft;
 pub(crate) use images::ImageChoice;
@@ -40,7 +42,7 @@ pub(crate) use volume_effects::VolumeEffects;
 
 use crate::catalog::{NewApps, VersionCache};
 use crate::workload::Awaited;
-use crate::{GroupSettings, InstanceId};
+use crate::{Error, GroupSettings, InstanceId};
 
 /// The id of a deployment, written as a UUID.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -81,6 +83,8 @@ pub struct Plan {
     pub(crate) must_start: bool,
     /// The tags that must be resolved. Unless this is empty, the change must be planned again.
     pub image_query: ImageQuery,
+    /// See [`check_images`](Self::check_images).
+    pub(crate) missing_image: Option<MissingImage>,
     /// One sentence for each loss that the author may not expect, and must accept with force.
     pub(crate) losses: Vec<String>,
     /// `None` if the plan only continues an earlier change.
@@ -161,6 +165,12 @@ impl Plan {
             steps: vec![vec![Action { kind: ActionKind::Restart, app: app.id.clone() }]],
             ..Plan::default()
         }
+    }
+
+    /// Refuses a plan that gives an app a built image which no agent can serve. The error shows
+    /// whether an image exists, so call this only after the plan is authorized.
+    pub fn check_images(&self) -> Result<(), Error> {
+        self.missing_image.as_ref().map_or(Ok(()), |missing| Err(missing.refusal()))
     }
 
     /// Returns the part of the plan that concerns the selected apps.

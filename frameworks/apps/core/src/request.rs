@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use mezzo_apps_model::DeclaredImage;
+
 use crate::FoundImages;
 
 /// The options and the author of a [`Change`](crate::Change).
@@ -18,6 +20,9 @@ pub struct Request {
     /// True if the plan is never started, so that it may name
     /// [unbuilt images](mezzo_apps_model::unbuilt_image).
     pub allows_unbuilt_images: bool,
+    /// Set for definitions from a backup, which may name built images that the cluster lacks. The
+    /// list has the settings of those images, because no agent can inspect them.
+    pub saved_images: Option<Vec<DeclaredImage>>,
     /// Takes the images that the tags name now: for all apps without data, and for the apps with
     /// these ids or last segments.
     pub pull: Option<BTreeSet<String>>,

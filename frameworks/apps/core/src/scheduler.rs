@@ -29,6 +29,7 @@ use mezzo_proto::v1::{self, TaskState};
 use mezzo_types::{Now, TaskId, is_terminal};
 
 use self::autoscaling::Measured;
+use crate::built_images::Use;
 use crate::catalog::VersionCache;
 use crate::chronicle::{changes, failures};
 use crate::context::{Context, Engine};
@@ -48,7 +49,7 @@ use crate::volume_history::VolumeHistories;
 use crate::workload::{Progress, Workload};
 use crate::workloads::Workloads;
 use crate::{
-    Catalog, Config, Effect, Event, Input, InstanceId, RestoreError, Violation, calls,
+    Catalog, Config, Effect, Event, ImageAgents, Input, InstanceId, RestoreError, Violation, calls,
     retired_reservations, transfers, volume_deletions,
 };
 
@@ -94,6 +95,8 @@ impl Scheduler {
         cx.volumes = ProjectVolumes::restore(&mut snapshot, &mut cx.store);
         cx.histories = VolumeHistories::restore(&mut snapshot, &mut cx.store);
         cx.last_restore = LastRestore::read(&mut snapshot);
+        let was_restored = from_backup || cx.last_restore.time().is_some();
+        cx.images.restore(now, &mut snapshot, was_restored, &mut cx.store);
         for app in snapshot.read::<PathId>(Table::Holds) {
             cx.engine.hold(now, &app, Doubt::Backup);
         }
@@ -136,6 +139,10 @@ impl Scheduler {
             }
         }
 
+        for id in Vec::from_iter(scheduler.catalog.apps_with_built_images().cloned()) {
+            scheduler.review_images(&id);
+        }
+
         scheduler.resume_deployments();
         scheduler.settle();
         Ok(scheduler)
@@ -170,7 +177,14 @@ impl Scheduler {
             Input::Requests(id, load) => self.apply_requests(&id, load),
             Input::Usage(usage) => self.apply_usage(&usage),
             Input::Disks(reading) => self.cx.growth.observe(now, reading, &mut self.cx.volumes),
+            Input::ImageAgents(agents) => self.set_image_agents(agents),
+            Input::AgentAnswered(call, result) => {
+                self.cx.images.answer(now, call, result, &mut self.cx.store);
+            }
             Input::Pulled(pull, result) => {
+                if result.is_err() {
+                    self.cx.images.note_failed_pull(now, &pull.app);
+                }
                 self.workloads
                     .change(&pull.app.id, |workload| workload.pulled(&pull, result, &mut self.cx));
             }
@@ -256,9 +270,7 @@ impl Scheduler {
             while let Some(timer) = self.cx.pop_due_timer() {
                 self.fire(timer);
             }
-            for release in self.projects.take_closed() {
-                changes::record_outcome(release, &self.catalog, &mut self.cx);
-            }
+            self.review_closed_releases();
             if !self.projects.due_removals.is_empty() {
                 let pruned = std::mem::take(&mut self.projects.due_removals);
                 self.remove_apps(pruned);
@@ -270,6 +282,9 @@ impl Scheduler {
                 }
                 let (operations, mut parts) = self.operations_mut();
                 if operations.review(&mut parts) {
+                    continue;
+                }
+                if self.review_built_images() {
                     continue;
                 }
                 return;
@@ -291,6 +306,9 @@ impl Scheduler {
                 None => (Progress::Complete, None),
             };
 
+            // An app that waits for its image must neither get offers nor evict tasks.
+            let need = need.filter(|need| cx.images.view().knows_all(&need.app));
+
             cx.writers.set_awaited(&id, self.workloads.get(&id).and_then(Workload::awaited_writer));
             self.queue.set(&id, need, cx);
             transfers::review(&id, &self.catalog, &mut self.workloads, cx);
@@ -305,7 +323,78 @@ impl Scheduler {
                 Progress::Failed(limit) => self.fail_deployment_of(&id, &limit),
             }
             self.review_outage(&id);
+            self.review_images(&id);
         }
+    }
+
+    fn review_closed_releases(&mut self) {
+        let mut projects = BTreeSet::new();
+        for release in self.projects.take_closed() {
+            changes::record_outcome(release, &self.catalog, &mut self.cx);
+            projects.insert(release.project.clone());
+        }
+
+        // The release that could bring a removed app back may now be too old.
+        for project in projects {
+            self.review_images_within(&project);
+        }
+    }
+
+    /// Notes the built images that an app needs: those of all its stored versions, unless the app
+    /// is removed for good.
+    fn review_images(&mut self, id: &PathId) {
+        let Scheduler { catalog, deployments, projects, workloads, cx, .. } = self;
+        let newest = catalog.app(id);
+        let is_needed = catalog.built_images(id).next().is_some()
+            && (newest.is_some() || may_return(id, workloads, deployments, projects));
+
+        let mut images = BTreeMap::new();
+        if is_needed {
+            let launchable =
+                workloads.get(id).into_iter().flat_map(|app| app.releases().launchable());
+            let current = Vec::from_iter(launchable.chain(newest).map(|app| app.version));
+            for (version, image) in catalog.built_images(id) {
+                let reason = images.entry(image).or_insert(Use::Rollback);
+                if current.contains(version) {
+                    *reason = Use::Current;
+                }
+            }
+        }
+        cx.images.set_uses(id, images);
+    }
+
+    fn review_images_within(&mut self, group: &PathId) {
+        for id in Vec::from_iter(self.cx.images.view().apps_within(group).cloned()) {
+            self.review_images(&id);
+        }
+    }
+
+    fn set_image_agents(&mut self, agents: ImageAgents) {
+        // An instance from before the upgrade of its agent has waited for the agent's architecture.
+        if self.image_agents().is_none() {
+            for id in self.cx.images.view().apps_within(&PathId::root()) {
+                self.workloads.change(id, |_| ());
+            }
+        }
+
+        self.cx.images.set_agents(self.cx.now, agents, &mut self.cx.store);
+        // Demands exclude the agents that cannot run a built image.
+        self.review_demands();
+    }
+
+    /// Copies and removes built images. Returns whether an app must be examined again.
+    fn review_built_images(&mut self) -> bool {
+        let cx = &mut self.cx;
+        let doubt = cx.image_doubt();
+        cx.images.review(cx.now, doubt, &mut cx.store);
+
+        // The failures and the time without the image say nothing about the app.
+        let Some(id) = cx.images.pop_rescued() else { return false };
+        self.workloads.change(&id, |workload| {
+            workload.reset_failures(cx);
+            workload.restart_deadline(cx);
+        });
+        true
     }
 
     /// Stores the dependencies and volumes with which an app or job has just completed.
@@ -324,14 +413,21 @@ impl Scheduler {
         let Scheduler { catalog, deployments, projects, workloads, cx, .. } = self;
         catalog.advance_handovers(id, |release| workloads.fulfils(id, release), cx);
         workloads.notify_dependents(id, cx);
-        if let Some(plan) = deployments.complete(id, cx) {
-            changes::record_deployment(&plan, projects, cx);
+        let succeeded = deployments.complete(id, cx);
+        if let Some(plan) = &succeeded {
+            changes::record_deployment(plan, projects, cx);
         }
 
-        let Some(app) = catalog.app(id) else { return };
-        projects.complete(app, &mut cx.store);
-        if let Some(workload) = workloads.get(id) {
-            failures::end_release(workload, cx);
+        if let Some(app) = catalog.app(id) {
+            projects.complete(app, &mut cx.store);
+            if let Some(workload) = workloads.get(id) {
+                failures::end_release(workload, cx);
+            }
+        }
+
+        // The apps that the deployment has removed can no longer return with its rollback.
+        for id in succeeded.iter().flat_map(|plan| plan.apps.keys()) {
+            self.review_images(id);
         }
     }
 
@@ -551,4 +647,14 @@ impl Scheduler {
         let may_hold = !is_leaving || cx.engine.holds.has_stray(&id.app, task.as_str());
         if may_hold && self.is_stray(id, &task) { Standing::Stray } else { Standing::Obsolete }
     }
+}
+
+/// Returns whether a removed app still has tasks, or a rollback can bring it back.
+fn may_return(
+    id: &PathId,
+    workloads: &Workloads,
+    deployments: &Deployments,
+    projects: &Projects,
+) -> bool {
+    workloads.get(id).is_some() || deployments.of(id).is_some() || !projects.versions(id).is_empty()
 }

@@ -13,6 +13,7 @@ use mezzo_journal::Journal;
 use mezzo_limits::Shares;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use sha2::{Digest, Sha256};
 
 use crate::{Batch, Config, InstanceId, RestoreError, tenant};
 
@@ -54,6 +55,8 @@ pub(crate) enum Table {
     Operations,
     BackupStorages,
     RetiredReservations,
+    CheckedAgents,
+    Images,
 }
 
 impl Table {
@@ -84,6 +87,8 @@ impl Table {
             Table::Operations => "operation",
             Table::BackupStorages => "storage",
             Table::RetiredReservations => "retired",
+            Table::CheckedAgents => "checked",
+            Table::Images => "image",
         };
         format!("{table}:{name}")
     }
@@ -346,6 +351,11 @@ fn stored_bytes(key: &str, value_bytes: usize) -> usize {
 
 fn size((key, value): &(String, Option<Vec<u8>>)) -> usize {
     ENTRY_BYTES + key.len() + value.as_ref().map_or(0, Vec::len)
+}
+
+/// Returns the name of a record about a text that may be longer than a key, or contain '#'.
+pub(crate) fn hashed_name(text: impl Display) -> String {
+    format!("{:x}", Sha256::digest(text.to_string()))
 }
 
 pub(crate) fn encode(record: &impl Serialize) -> Vec<u8> {

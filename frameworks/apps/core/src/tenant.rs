@@ -6,6 +6,7 @@
 
 use mezzo_apps_model::PathId;
 use mezzo_apps_model::backup::DataSet;
+use mezzo_types::top_level_role;
 
 use crate::Plan;
 
@@ -15,6 +16,11 @@ pub(crate) fn of_app(app: &PathId) -> PathId {
 
 pub(crate) fn of_group(group: &PathId) -> PathId {
     group.top_level_group().unwrap_or_else(|| group.clone())
+}
+
+/// Returns the group that is named after a top-level role, or else the root group.
+pub(crate) fn of_role(role: &str) -> PathId {
+    format!("/{}", top_level_role(role)).parse().unwrap_or_default()
 }
 
 pub(crate) fn of_set(set: &DataSet) -> PathId {

@@ -61,15 +61,20 @@ pub(crate) enum ShutdownStep {
 }
 
 /// At most one deadline for each timer, in monotonic nanoseconds.
-#[derive(Default)]
-pub(crate) struct Timers {
-    deadlines: BTreeMap<Timer, u64>,
-    queue: BTreeSet<(u64, Timer)>,
+pub(crate) struct Timers<T> {
+    deadlines: BTreeMap<T, u64>,
+    queue: BTreeSet<(u64, T)>,
 }
 
-impl Timers {
+impl<T> Default for Timers<T> {
+    fn default() -> Self {
+        Timers { deadlines: BTreeMap::new(), queue: BTreeSet::new() }
+    }
+}
+
+impl<T: Clone + Ord> Timers<T> {
     /// Replaces the deadline of `timer`. `None` cancels the timer.
-    pub fn set(&mut self, timer: Timer, deadline: Option<u64>) {
+    pub fn set(&mut self, timer: T, deadline: Option<u64>) {
         if let Some((timer, old)) = self.deadlines.remove_entry(&timer) {
             self.queue.remove(&(old, timer));
         }
@@ -79,15 +84,18 @@ impl Timers {
         }
     }
 
-    pub fn deadline(&self, timer: &Timer) -> Option<u64> {
-        self.deadlines.get(timer).copied()
+    /// Lets a timer fire at `deadline` at the latest, whether it is running or not.
+    pub fn bring_forward(&mut self, timer: T, deadline: u64) {
+        if self.deadlines.get(&timer).is_none_or(|known| *known > deadline) {
+            self.set(timer, Some(deadline));
+        }
     }
 
     pub fn next_deadline(&self) -> Option<u64> {
         self.queue.first().map(|(deadline, _)| *deadline)
     }
 
-    pub fn pop_due(&mut self, now: Now) -> Option<Timer> {
+    pub fn pop_due(&mut self, now: Now) -> Option<T> {
         self.next_deadline().filter(|deadline| now.reached(*deadline))?;
         let (_, timer) = self.queue.pop_first()?;
         self.deadlines.remove(&timer);

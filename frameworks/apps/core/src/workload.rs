@@ -579,13 +579,14 @@ impl Workload {
                 }
             }
             AppTimer::ProgressDeadline => {
-                // The new version is not to blame while it waits for a user, a master, an agent, or
-                // the end of old tasks.
+                // The new version is not to blame while it waits for a user, a master, an agent, the
+                // build of its image, or the end of old tasks.
                 let is_excused = self.awaits_promotion()
                     || !self.releases.conditions.after.is_empty()
                     || !cx.is_subscribed()
                     || self.awaits_silent_agents()
                     || cx.locks_out(self.app())
+                    || !cx.images.view().knows_all(self.app())
                     || self.resize.as_ref().is_some_and(resize::Attempt::awaits_agents)
                     || self.instances.counts().unconfirmed > 0
                     || self.instances.count(Mark::Done)
@@ -669,7 +670,7 @@ impl Workload {
         self.set_schedule_timer(cx);
     }
 
-    fn restart_deadline(&self, cx: &mut Context) {
+    pub fn restart_deadline(&self, cx: &mut Context) {
         let deadline = if self.watch.is_some() { self.app().mezzo.progress_deadline } else { None };
         let delay = deadline.map(|deadline| deadline.0).filter(|delay| !delay.is_zero());
         self.set_timer(AppTimer::ProgressDeadline, delay, cx);

@@ -41,6 +41,14 @@
 //! | `GET /operation/OPERATION_ID` | That operation |
 //! | `DELETE /operation/OPERATION_ID` | That operation, which is now cancelled |
 //! | `POST /operation/OPERATION_ID/keep-alive`, `POST /operation/OPERATION_ID/confirm` | That operation, whose [`ClientCopy`](crate::backup::ClientCopy) continues or is complete |
+//! | `GET /images` | List of [`KeptImage`](crate::built::KeptImage) |
+//! | `GET /images/only-on/AGENT_ID` | List of the images that no other active agent has |
+//! | `POST /images` with [`KeepImage`](crate::built::KeepImage) | That image, once it has enough copies. 202 without a body if that takes long; repeat the request |
+//! | `GET /images/lookup?role=ROLE&name=NAME&sourceHash=HASH[&app=ID]` | [`ImageLookup`](crate::built::ImageLookup) |
+//! | `GET /images/report` | [`ImageReport`](crate::built::ImageReport) |
+//! | `GET /image?name=IMAGE` | That image, whose name is `mezzo://ROLE/NAME@sha256:HEX` |
+//! | `POST /image/pin?name=IMAGE` | That image, which now stays without an app |
+//! | `DELETE /image?name=IMAGE[&force=true]` | 204. `force` gives up the rollbacks that need the image |
 //! | `GET /pinned/AGENT_ID` | List of [`PinnedInstance`] on an agent |
 //! | `GET /held` | List of [`Held`] |
 //! | `POST /adopt/ID` with [`Adopt`] | [`Plan`] |
@@ -80,7 +88,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::project::{ReleaseId, Stay};
-use crate::{App, AppChange, PathId, Seconds, Timestamp};
+use crate::{App, AppChange, DeclaredImage, PathId, Seconds, Timestamp};
 
 /// The beginning of all paths of this API.
 pub const PREFIX: &str = "/mezzo/v1";
@@ -129,6 +137,11 @@ pub struct Apply {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     #[cfg_attr(test, ts(as = "Option<_>", optional))]
     pub must_start: bool,
+    /// Set for definitions from a backup. They may name built images that the cluster lacks, and
+    /// then wait for their next release. The list has the settings of those images.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, ts(optional))]
+    pub saved_images: Option<Vec<DeclaredImage>>,
 }
 
 /// The treatment of existing apps.

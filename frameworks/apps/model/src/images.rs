@@ -2,8 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use mezzo_builds::BuiltImage;
 use mezzo_proto::v1;
 
+use crate::built::built_image;
 use crate::{App, Engine, task};
 
 /// Digests such as `sha256:…` by the name of the image. `None` stands for the digest that the
@@ -34,6 +36,17 @@ impl App {
         let of_app = self.docker().map(|docker| (&docker.image, docker.force_pull_image));
         let of_pod = self.containers.iter().filter_map(|container| container.image.as_ref());
         of_pod.map(|image| (&image.id, image.force_pull == Some(true))).chain(of_app)
+    }
+
+    /// Returns the names of the run and the mounted images that begin with `mezzo://`.
+    pub fn built_image_names(&self) -> impl Iterator<Item = &str> {
+        let names = self.image_names().map(|(name, _)| name.as_str()).chain(self.volume_images());
+        names.filter(|name| name.starts_with(BuiltImage::SCHEME))
+    }
+
+    /// Returns the images of the valid [`built_image_names`](Self::built_image_names).
+    pub fn built_images(&self) -> impl Iterator<Item = BuiltImage> {
+        self.built_image_names().filter_map(built_image)
     }
 
     /// Returns whether the registry's login may be among the files in `fetch`, as is usual with
@@ -74,6 +87,12 @@ impl App {
             Some(docker) => [(docker.image.clone(), task::image(self, docker))].into(),
             None => self.container_apps().flat_map(|app| app.task_images()).collect(),
         }
+    }
+
+    /// Returns the [`task_images`](Self::task_images) and the mounted images.
+    pub fn pulled_images(&self) -> BTreeMap<String, v1::Image> {
+        let mounted = self.volume_images().map(|name| (name.to_owned(), task::mounted_image(name)));
+        mounted.chain(self.task_images()).collect()
     }
 
     /// Returns the digests that `other` has for the images of this definition.

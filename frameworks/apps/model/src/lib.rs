@@ -18,6 +18,7 @@ mod app;
 mod autoscale;
 pub mod backup;
 mod backup_policy;
+pub mod built;
 mod carry_over;
 pub mod certificates;
 mod change;

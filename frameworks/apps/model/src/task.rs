@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use mezzo_proto::v1;
 
-pub(crate) use self::container::image;
+pub(crate) use self::container::{image, mounted_image};
 use crate::demand::scalar;
 use crate::{App, Labels, Port};
 

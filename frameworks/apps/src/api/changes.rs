@@ -110,6 +110,7 @@ pub(super) fn plan_with_secrets(
         }
     }
 
+    plan.check_images()?;
     if !plan.image_query.is_empty() {
         return Err(ApiError::ImagesNeeded(plan.image_query));
     }

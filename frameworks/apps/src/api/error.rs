@@ -7,7 +7,7 @@ use axum::response::{IntoResponse, Response};
 use http::StatusCode;
 use http::header::ALLOW;
 use mezzo_apps_certificates::{Harm, NothingToReissue, Obstacle, SecretId, SettingsError};
-use mezzo_apps_core::{DomainError, Error, ImageQuery, OperationError, SecretQuery};
+use mezzo_apps_core::{DomainError, Error, ImageError, ImageQuery, OperationError, SecretQuery};
 use mezzo_apps_model::{Detail, Invalid, PathId, TimestampError};
 use mezzo_apps_notifications::TargetError;
 use mezzo_authorization::AccessDenied;
@@ -126,6 +126,12 @@ impl From<Invalid> for ApiError {
     }
 }
 
+impl From<ImageError> for ApiError {
+    fn from(error: ImageError) -> Self {
+        Self::Core(Error::Image(error))
+    }
+}
+
 impl ApiError {
     fn status(&self) -> StatusCode {
         match self {
@@ -189,6 +195,7 @@ fn core_status(error: &Error) -> StatusCode {
             StatusCode::CONFLICT
         }
         Error::Domain(_) => StatusCode::BAD_REQUEST,
+        Error::Image(error) => image_status(error),
         Error::Locked(_)
         | Error::Held(_)
         | Error::NotHeld(_)
@@ -221,6 +228,18 @@ fn core_status(error: &Error) -> StatusCode {
         | Error::TooManyPorts { .. }
         | Error::TooManyRoles(_) => StatusCode::UNPROCESSABLE_ENTITY,
         Error::StoreFull { .. } => StatusCode::INSUFFICIENT_STORAGE,
+    }
+}
+
+/// An agent's failure is no 5xx, because clients take those for a failover, and repeat the request.
+fn image_status(error: &ImageError) -> StatusCode {
+    match error {
+        ImageError::Unknown(_) => StatusCode::NOT_FOUND,
+        ImageError::InvalidName(_) | ImageError::InvalidSourceHash(_) => {
+            StatusCode::UNPROCESSABLE_ENTITY
+        }
+        ImageError::TooManyBuilds { .. } => StatusCode::TOO_MANY_REQUESTS,
+        _ => StatusCode::CONFLICT,
     }
 }
 

@@ -29,6 +29,7 @@ pub(super) fn apply(state: &mut State, call: &mut Call) -> Reply {
         pull,
         pause_on_failure,
         must_start,
+        saved_images,
         ..
     } = serde_json::from_value(call.take_body()?)?;
     if !dry_run {
@@ -40,6 +41,7 @@ pub(super) fn apply(state: &mut State, call: &mut Call) -> Reply {
     call.request.pull = pull;
     call.request.pauses_on_failure = pause_on_failure;
     call.request.must_start = must_start;
+    call.request.saved_images = saved_images;
     call.request.allows_unbuilt_images = dry_run;
 
     // Report a missing or existing app first, because it can cause misleading errors in the parser.

@@ -29,6 +29,12 @@ pub(crate) trait Permissions {
     /// Returns whether the caller may learn that `role` owns a domain, host or TCP port.
     fn may_view_owner(&self, role: &str) -> bool;
 
+    /// Returns whether the caller may see the names, sizes and holders of the images of `role`.
+    fn may_view_images(&self, role: &str) -> bool;
+
+    /// Checks that the caller may add and remove the images of `role`.
+    fn check_manage_images(&self, role: &str) -> Result<(), AccessDenied>;
+
     /// Applies the checks that the master would apply if the caller ran `app` with its own
     /// framework. The role also decides which secrets and named volumes the app gets.
     fn check_run(&self, app: &App, default_user: &str) -> Result<(), AccessDenied>;
@@ -66,6 +72,16 @@ impl Permissions for Caller {
 
     fn may_view_owner(&self, role: &str) -> bool {
         self.may_all(Action::ManageApps) || self.may(Action::ViewRoles, Some(role))
+    }
+
+    fn may_view_images(&self, role: &str) -> bool {
+        self.may(Action::ViewRoles, Some(role)) || check_role(self, role, false).is_ok()
+    }
+
+    fn check_manage_images(&self, role: &str) -> Result<(), AccessDenied> {
+        // A later release takes an image by the hash of its sources, without building them.
+        self.acls().check_each(self.name(), Action::ManageApps, [])?;
+        check_role(self, role, false)
     }
 
     fn belongs_to(&self, audience: &Audience) -> bool {

@@ -9,9 +9,9 @@ use mezzo_router_protocol::{ENDPOINTS_PATH, REPORTS_PATH};
 
 use self::Handler::{Explain, Read, Stream, Write};
 use super::{
-    ApiError, Call, Reply, acme, apps, backups, certificates, deployments, difference, domains,
-    groups, holds, info, masters_backup, native, notifications, pods, projects, routes, secrets,
-    streams, tasks, volumes,
+    ApiError, Call, Reply, acme, apps, backups, built_images, certificates, deployments,
+    difference, domains, groups, holds, info, masters_backup, native, notifications, pods,
+    projects, routes, secrets, streams, tasks, volumes,
 };
 use crate::leader::State;
 
@@ -40,6 +40,10 @@ pub(super) enum Handler {
     AddTarget,
     /// Also waits for the target's receiver.
     TestTarget,
+    /// Also waits for the agents that keep the image.
+    KeepImage,
+    /// Also asks the master.
+    ImagesOnlyOn,
 }
 
 /// The first match counts. `APP` stands for at least one segment, `GROUP` for any number, and
@@ -132,6 +136,14 @@ const ENDPOINTS: &[(&str, &str, Handler)] = &[
     ("DELETE", "/mezzo/v1/operation/ITEM", Write(backups::cancel)),
     ("POST", "/mezzo/v1/operation/ITEM/keep-alive", Stream(backups::continue_copy)),
     ("POST", "/mezzo/v1/operation/ITEM/confirm", Write(backups::confirm_copy)),
+    ("GET", "/mezzo/v1/images", Read(built_images::list)),
+    ("POST", "/mezzo/v1/images", Handler::KeepImage),
+    ("GET", "/mezzo/v1/images/lookup", Read(built_images::look_up)),
+    ("GET", "/mezzo/v1/images/only-on/ITEM", Handler::ImagesOnlyOn),
+    ("GET", "/mezzo/v1/images/report", Read(built_images::report)),
+    ("GET", "/mezzo/v1/image", Read(built_images::show)),
+    ("DELETE", "/mezzo/v1/image", Write(built_images::remove)),
+    ("POST", "/mezzo/v1/image/pin", Write(built_images::pin)),
     ("GET", "/mezzo/v1/pinned/ITEM", Read(native::pinned)),
     ("GET", "/mezzo/v1/held", Read(holds::list)),
     ("DELETE", "/mezzo/v1/held/APP", Write(holds::discard)),

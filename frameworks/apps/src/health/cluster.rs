@@ -7,7 +7,9 @@ use std::time::Instant;
 use mezzo_apps_model::routing::RouterStatus;
 use mezzo_apps_model::{App, PathId};
 use mezzo_health::secrets::{self, MissingVersions};
-use mezzo_health::{Survey, backups, https, machines, masters, notifications, routers, tunnel};
+use mezzo_health::{
+    Survey, backups, https, images, machines, masters, notifications, routers, tunnel,
+};
 use mezzo_router_protocol::BrokenPath;
 use mezzo_sdk::Master;
 use mezzo_sdk::v1::master::response::GetAgents;
@@ -28,11 +30,16 @@ pub(super) struct ClusterChecks {
 impl Checks for ClusterChecks {
     async fn survey(&mut self, node: &Node, leader: &Handle, pace: &mut Pace) -> Option<Survey> {
         let master = &leader.master;
-        let members = fetch(master.masters()).await?;
-        let agents = fetch(master.agents()).await?;
+        let directory = fetch(leader.read(|state| Arc::clone(&state.directory))).await?;
+        let list = fetch(directory.refresh(master)).await?;
+        let agents = &list.answer;
         pace.listed_agents = agents.agents.len();
+        if fetch(leader.read(State::has_agent_news)).await? {
+            leader.start_round();
+        }
 
-        let drained = update_drained(leader, &agents).await?;
+        let members = fetch(master.masters()).await?;
+        let drained = update_drained(leader, agents).await?;
         let statuses = fetch(leader.read(router_statuses)).await?;
         let apps = fetch(leader.read(apps_with_secrets)).await?;
 
@@ -41,7 +48,7 @@ impl Checks for ClusterChecks {
         let (backup, now) = fetch(backup).await?;
         mezzo_health::masters_backup::survey(&mut survey, backup.as_ref(), now.into());
 
-        let absent_hosts = machines::survey(&mut survey, &members, &agents, &drained);
+        let absent_hosts = machines::survey(&mut survey, &members, agents, &drained);
         if let Some(metrics) = fetch(master.metrics()).await {
             masters::survey(&mut survey, &members, &metrics);
         }
@@ -65,6 +72,7 @@ impl Checks for ClusterChecks {
         });
         let (sets, now) = fetch(sets).await?;
         backups::survey(&mut survey, &sets, now.into());
+        images::survey(&mut survey, &fetch(leader.read(State::image_report)).await?);
 
         survey_secrets(&mut survey, master, &apps).await;
         Some(survey)

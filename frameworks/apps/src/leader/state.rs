@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use mezzo_apps_certificates::Certificates;
-use mezzo_apps_core::{Config, Input, RestoreError, Scheduler};
+use mezzo_apps_core::{Config, ImageCall, Input, Pull, RestoreError, Scheduler};
+use mezzo_apps_model::built::{ImageReport, ImageState};
 use mezzo_apps_model::routing::{PortRanges, RouterSettings};
 use mezzo_apps_model::{PathId, Route, Settings};
 use mezzo_apps_notifications::{Notifier, Round};
@@ -14,11 +15,15 @@ use mezzo_sdk::state::{Entry, StateError};
 use mezzo_sdk::{Event, v1};
 use mezzo_telemetry::chain;
 use mezzo_types::Now;
+use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::pulls::Puller;
+use super::background::Background;
+use super::directory::{AgentList, Directory};
+use super::keep_waiters::KeepWaiters;
 use super::subscribers::Subscribers;
 use super::usage::UsageReader;
+use super::{image_calls, pulls};
 use crate::endpoints;
 use crate::health::{DrainedAgents, MastersBackupRecord};
 use crate::notifications::Sender;
@@ -35,7 +40,11 @@ pub(crate) struct State {
     pub(crate) notifier: Notifier,
     notification_sender: Sender,
     pub(super) usage_reader: UsageReader,
-    pub(super) puller: Puller,
+    pub(super) background: Background,
+    pub(crate) directory: Arc<Directory>,
+    /// Has a change while the core has not seen the directory's latest list.
+    agent_lists: watch::Receiver<Option<Arc<AgentList>>>,
+    pub(crate) keep_waiters: KeepWaiters,
     pub(crate) drained_agents: DrainedAgents,
     pub(crate) masters_backup: MastersBackupRecord,
     pub(crate) settings: Settings,
@@ -88,6 +97,7 @@ impl State {
             haproxy_group: flags.haproxy_group.clone(),
             default_router_settings: RouterSettings { tcp_ports, domain: None },
             deployments_max: flags.max_running_deployments,
+            image_bytes_max: flags.image_storage_per_role.try_into().unwrap_or(usize::MAX),
             launch_timeout: flags.task_launch_timeout,
             ..Config::default()
         };
@@ -111,6 +121,7 @@ impl State {
         let has_routes = core.catalog().all_routes().next().is_some();
         node.routers.change(|fleet| *fleet = Fleet::new(Instant::now(), term, has_routes));
 
+        let directory = Arc::new(Directory::new());
         Ok(Self {
             needs_checkpoint: false,
             is_recovering,
@@ -119,8 +130,11 @@ impl State {
             certificate_driver,
             notifier,
             notification_sender: Sender::new(),
-            usage_reader: UsageReader::default(),
-            puller: Puller::new(),
+            usage_reader: UsageReader::new(Arc::clone(&directory)),
+            background: Background::new(),
+            agent_lists: directory.subscribe(),
+            directory,
+            keep_waiters: KeepWaiters::default(),
             drained_agents,
             masters_backup,
             verified_hosts: BTreeSet::new(),
@@ -187,6 +201,65 @@ impl State {
         };
 
         self.core.handle(self.now(), input);
+    }
+
+    pub(super) fn start_pull(&mut self, pull: Pull, term: &Term) {
+        let master = term.master.clone();
+        self.background.start(term, async move {
+            let result = pulls::download(&master, &pull).await;
+            Some(Input::Pulled(pull, result))
+        });
+    }
+
+    pub(super) fn call_agent(&mut self, call: ImageCall, term: &Term) {
+        let directory = Arc::clone(&self.directory);
+        let master = term.master.clone();
+        self.background.start(term, async move {
+            let result = image_calls::run(&directory, &master, &call).await;
+            Some(Input::AgentAnswered(call, result))
+        });
+    }
+
+    /// Refreshes the directory. The round after that passes the list to the core.
+    pub(super) fn list_agents(&mut self, term: &Term) {
+        let directory = Arc::clone(&self.directory);
+        let master = term.master.clone();
+        self.background.start(term, async move {
+            if let Err(error) = directory.refresh(&master).await {
+                tracing::warn!(error = %chain(&error), "could not list the agents");
+            }
+            None
+        });
+    }
+
+    /// Returns whether the directory's list of agents differs from the core's list.
+    pub(crate) fn has_agent_news(&self) -> bool {
+        let latest = self.directory.latest();
+        latest.is_some_and(|list| self.core.image_agents() != Some(&list.image_agents))
+    }
+
+    /// Passes the directory's list of agents to the core, if that list has news.
+    pub(crate) fn update_image_agents(&mut self) {
+        if !self.agent_lists.has_changed().unwrap_or(false) {
+            return;
+        }
+
+        let latest = self.agent_lists.borrow_and_update().clone();
+        if let Some(list) = latest
+            && self.core.image_agents() != Some(&list.image_agents)
+        {
+            self.core.handle(self.now(), Input::ImageAgents(list.image_agents.clone()));
+        }
+    }
+
+    /// Returns the health of the images of all roles.
+    pub(crate) fn image_report(&self) -> ImageReport {
+        let incomplete = self.core.incomplete_images();
+        ImageReport {
+            lost: self.core.lost_images(),
+            degraded: incomplete.filter(|image| image.state == ImageState::Degraded).collect(),
+            usages: self.core.image_usages(),
+        }
     }
 
     /// Sends the routes and instances of an app to the routers and the other subscribers.

@@ -9,19 +9,17 @@ use futures::{StreamExt, stream};
 use mezzo_apps_core::{TaskUsage, Usage};
 use mezzo_scheduler_shell::Term;
 use mezzo_sdk::v1::agent::TaskStatistics;
-use mezzo_sdk::v1::master::response::get_agents;
 use mezzo_sdk::{Agent, Master, OperatorError};
 use mezzo_telemetry::chain;
 use mezzo_types::{AgentId, FrameworkId, TaskId};
 use tokio::sync::oneshot::{self, error::TryRecvError};
 use tokio::time::error::Elapsed;
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
+
+use super::directory::{Directory, DirectoryError};
 
 /// Time after which an agent is left out of a reading.
 const READ_TIMEOUT: Duration = Duration::from_secs(3);
-/// Minimum time between two lists of all agents, while an agent does not answer at its known
-/// address.
-const RELIST_INTERVAL: Duration = Duration::from_secs(300);
 /// Number of agents that are asked at once.
 const CONCURRENCY: usize = 64;
 
@@ -29,8 +27,8 @@ const CONCURRENCY: usize = 64;
 enum UsageError {
     #[error("no answer within {} s", READ_TIMEOUT.as_secs())]
     Timeout(#[from] Elapsed),
-    #[error("the master has not listed the agent")]
-    Unlisted,
+    #[error(transparent)]
+    Connect(#[from] DirectoryError),
     #[error(transparent)]
     Request(#[from] OperatorError),
 }
@@ -38,21 +36,23 @@ enum UsageError {
 /// The agents of the last reading.
 #[derive(Default)]
 struct Agents {
-    listed: BTreeMap<AgentId, get_agents::Agent>,
-    listed_at: Option<Instant>,
     connections: BTreeMap<AgentId, Agent>,
     /// The agents whose failure has been logged.
     failed: BTreeSet<AgentId>,
 }
 
 /// Runs at most one reading at a time.
-#[derive(Default)]
 pub(super) struct UsageReader {
+    directory: Arc<Directory>,
     agents: Agents,
     running: Option<oneshot::Receiver<(Agents, Usage)>>,
 }
 
 impl UsageReader {
+    pub(super) fn new(directory: Arc<Directory>) -> UsageReader {
+        UsageReader { directory, agents: Agents::default(), running: None }
+    }
+
     /// Begins a reading, whose end starts a round.
     pub(super) fn start(&mut self, framework: FrameworkId, wanted: BTreeSet<AgentId>, term: &Term) {
         if self.running.is_some() {
@@ -63,10 +63,11 @@ impl UsageReader {
         self.running = Some(receiver);
 
         let mut agents = take(&mut self.agents);
+        let directory = Arc::clone(&self.directory);
         let master = term.master.clone();
         let wakeup = Arc::clone(&term.wakeup);
         tokio::spawn(async move {
-            let usage = agents.read(&master, &framework, wanted).await;
+            let usage = agents.read(&directory, &master, &framework, wanted).await;
             if sender.send((agents, usage)).is_ok() {
                 wakeup.notify_one();
             }
@@ -88,18 +89,24 @@ impl UsageReader {
 impl Agents {
     async fn read(
         &mut self,
+        directory: &Directory,
         master: &Master,
         framework: &FrameworkId,
         wanted: BTreeSet<AgentId>,
     ) -> Usage {
-        self.update_list(master, &wanted).await;
+        if !wanted.iter().all(|id| directory.contains(id)) {
+            // The reading of each missing agent reports the failure.
+            let _ = timeout(READ_TIMEOUT, directory.refresh(master)).await;
+        }
 
         let mut connections = take(&mut self.connections);
         let mut readings = Vec::new();
         for id in wanted {
-            let reading =
-                read(master.clone(), self.listed.get(&id).cloned(), connections.remove(&id));
-            readings.push(async move { (id, timeout(READ_TIMEOUT, reading).await) });
+            let connection = connections.remove(&id);
+            readings.push(async move {
+                let result = timeout(READ_TIMEOUT, read(directory, master, &id, connection)).await;
+                (id, result)
+            });
         }
 
         let failed_before = take(&mut self.failed);
@@ -129,33 +136,14 @@ impl Agents {
         }
         usage
     }
-
-    /// Asks the master for the addresses of the agents, if an address is missing or may be wrong.
-    async fn update_list(&mut self, master: &Master, wanted: &BTreeSet<AgentId>) {
-        let is_old = self.listed_at.is_none_or(|time| time.elapsed() > RELIST_INTERVAL);
-        let is_needed = wanted
-            .iter()
-            .any(|id| !self.listed.contains_key(id) || (is_old && self.failed.contains(id)));
-        if !is_needed {
-            return;
-        }
-
-        let Ok(Ok(answer)) = timeout(READ_TIMEOUT, master.agents()).await else { return };
-        self.listed_at = Some(Instant::now());
-        self.listed.clear();
-        for agent in answer.agents {
-            if let Some(id) = &agent.agent_info.id {
-                self.listed.insert(AgentId::from(id), agent);
-            }
-        }
-    }
 }
 
 /// Reconnects at once if the connection fails. Tokens for agents expire, and each gap in the data
 /// delays scaling down.
 async fn read(
-    master: Master,
-    agent: Option<get_agents::Agent>,
+    directory: &Directory,
+    master: &Master,
+    id: &AgentId,
     connection: Option<Agent>,
 ) -> Result<(Agent, Vec<TaskStatistics>), UsageError> {
     if let Some(connection) = connection
@@ -163,8 +151,7 @@ async fn read(
     {
         return Ok((connection, answer.tasks));
     }
-    let agent = agent.ok_or(UsageError::Unlisted)?;
-    let connection = master.agent_directly(&agent).await?;
+    let connection = directory.connect(master, id).await?;
     let answer = connection.statistics(None).await?;
     Ok((connection, answer.tasks))
 }

@@ -1,11 +1,12 @@
 //! The series of single apps, jobs, routes and routers. Each scrape derives them from the leader's
 //! state, so a series vanishes with its subject.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use mezzo_access::Caller;
 use mezzo_apps_core::Scheduler;
 use mezzo_apps_model::api::RunState;
+use mezzo_apps_model::built::ImageReport;
 use mezzo_apps_model::masters_backup::MastersBackup;
 use mezzo_apps_model::{App, PathId};
 use mezzo_health::backups::State as BackupState;
@@ -23,6 +24,8 @@ const APP: &str = "app";
 const PROJECT: &str = "project";
 /// The label with the id of the project or app that owns a set of volumes.
 const OWNER: &str = "owner";
+/// The label with the top-level role that owns built images.
+const IMAGE_ROLE: &str = "image_role";
 
 /// Time for which a failed release is exported after its end. An automatic rollback often ends the
 /// problem between two scrapes.
@@ -44,7 +47,7 @@ pub(crate) fn collect(core: &Scheduler, now: Now, routers: &Routers) -> Families
     families
 }
 
-/// Returns whether `caller` may view the app or the project that `labels` name, if any.
+/// Returns whether `caller` may view the app, the project or the images that `labels` name, if any.
 pub(crate) fn may_view(caller: &Caller, labels: &Labels) -> bool {
     let allows = |label, may_view: fn(&Caller, &PathId) -> bool| {
         labels.get(label).is_none_or(|id| id.parse().is_ok_and(|id| may_view(caller, &id)))
@@ -52,6 +55,7 @@ pub(crate) fn may_view(caller: &Caller, labels: &Labels) -> bool {
     allows(APP, |caller, id| caller.may_view(id))
         && allows(PROJECT, |caller, id| caller.may_view_group(id))
         && allows(OWNER, |caller, id| caller.may_view(id) || caller.may_view_group(id))
+        && labels.get(IMAGE_ROLE).is_none_or(|role| caller.may_view_images(role))
 }
 
 fn labels_of(app: &App, extra: Option<(&'static str, &str)>) -> Labels {
@@ -65,6 +69,24 @@ pub(crate) fn add_masters_backup(families: &mut Families, backup: &MastersBackup
         let seconds = time.unix_ms() as f64 / 1e3;
         families.gauge("marathon_masters_backup_success_timestamp_seconds", labels, seconds);
     }
+}
+
+pub(crate) fn add_images(families: &mut Families, report: &ImageReport) {
+    // An app may have several lost images.
+    let mut apps = BTreeSet::new();
+    for lost in &report.lost {
+        apps.extend(lost.apps.iter().map(|app| (app.as_str(), lost.image.role())));
+    }
+    for (app, role) in apps {
+        families.gauge("marathon_app_image_lost", &Labels::new([(APP, app), ("role", role)]), 1.0);
+    }
+
+    for usage in &report.usages {
+        let labels = &Labels::new([(IMAGE_ROLE, usage.role.as_str())]);
+        families.gauge("marathon_image_bytes", labels, usage.bytes as f64);
+        families.gauge("marathon_image_limit_bytes", labels, usage.bytes_max as f64);
+    }
+    families.gauge("marathon_images_degraded", &Labels::default(), report.degraded.len() as f64);
 }
 
 fn add_app(families: &mut Families, core: &Scheduler, now: Now, app: &App) {

@@ -187,8 +187,12 @@ fn poll_apps(core: &mut apps::Scheduler, world: &mut World) -> Option<Effect> {
                 world.note(format_args!("the routers report on {routed} instances of {id}"));
                 core.handle(now, Input::Requests(id, world.traffic.load(world.now_ns)));
             }
-            // The simulated apps scale by their requests, and the routers keep no tables.
+            // The simulated apps scale by their requests, and have no built images. The routers
+            // keep no tables.
             apps::Effect::ReadUsage(_)
+            | apps::Effect::ListAgents
+            | apps::Effect::CallAgent(_)
+            | apps::Effect::ImageKept(..)
             | apps::Effect::EndpointsChanged(_)
             | apps::Effect::EndpointsEnded(_)
             | apps::Effect::Event(_) => {}

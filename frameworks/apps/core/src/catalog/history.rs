@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use mezzo_apps_model::{App, Timestamp};
+use mezzo_builds::BuiltImage;
 
 use crate::store::encode;
 
@@ -14,30 +15,45 @@ const BYTES_MAX: usize = 32 << 10;
 /// too.
 const VERSIONS_MIN: usize = 5;
 
-/// Definitions by version, as JSON, which is several times smaller than an [`App`]. `None` marks a
-/// removal of the app.
 #[derive(Default)]
-pub(super) struct History(BTreeMap<Timestamp, Option<Box<[u8]>>>);
+pub(super) struct History {
+    /// Definitions by version, as JSON, which is several times smaller than an [`App`]. `None`
+    /// marks a removal of the app.
+    definitions: BTreeMap<Timestamp, Option<Box<[u8]>>>,
+    /// The built images that each of those versions names.
+    built_images: BTreeSet<(Timestamp, BuiltImage)>,
+}
 
 impl History {
     pub fn insert(&mut self, version: Timestamp, app: Option<&App>) {
-        self.0.insert(version, app.map(|app| encode(app).into()));
+        self.definitions.insert(version, app.map(|app| encode(app).into()));
+        for image in app.into_iter().flat_map(App::built_images) {
+            self.built_images.insert((version, image));
+        }
+    }
+
+    pub fn built_images(&self) -> impl Iterator<Item = &(Timestamp, BuiltImage)> {
+        self.built_images.iter()
     }
 
     /// Returns the definition that was current at `time`.
     pub fn at(&self, time: Timestamp) -> Option<Arc<App>> {
-        let (_, json) = self.0.range(..=time).next_back()?;
+        let (_, json) = self.definitions.range(..=time).next_back()?;
         serde_json::from_slice(json.as_ref()?).ok().map(Arc::new)
     }
 
     /// Returns the versions since the app was last created, newest first.
     pub fn versions(&self) -> impl Iterator<Item = Timestamp> {
-        self.0.iter().rev().take_while(|(_, json)| json.is_some()).map(|(version, _)| *version)
+        self.definitions
+            .iter()
+            .rev()
+            .take_while(|(_, json)| json.is_some())
+            .map(|(version, _)| *version)
     }
 
     /// Returns the times of all changes and removals, oldest first.
     pub fn times(&self) -> impl DoubleEndedIterator<Item = Timestamp> {
-        self.0.keys().copied()
+        self.definitions.keys().copied()
     }
 
     /// Drops the oldest versions that are not in use. Returns each dropped version with its
@@ -48,17 +64,19 @@ impl History {
         in_use: &BTreeSet<Timestamp>,
     ) -> Vec<(Timestamp, Timestamp)> {
         let mut bytes = 0;
-        let small = self.0.values().rev().take_while(|json| {
+        let small = self.definitions.values().rev().take_while(|json| {
             bytes += json.as_ref().map_or(0, |json| json.len());
             bytes <= BYTES_MAX
         });
-        let excess = self.0.len().saturating_sub(small.count().max(VERSIONS_MIN).min(count_max));
+        let excess =
+            self.definitions.len().saturating_sub(small.count().max(VERSIONS_MIN).min(count_max));
 
         let oldest = self.times().zip(self.times().skip(1)).take(excess);
         let dropped = Vec::from_iter(oldest.filter(|(version, _)| !in_use.contains(version)));
         for (version, _) in &dropped {
-            self.0.remove(version);
+            self.definitions.remove(version);
         }
+        self.built_images.retain(|(version, _)| self.definitions.contains_key(version));
         dropped
     }
 }

@@ -6,12 +6,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use mezzo_apps_model::built::built_image;
 use mezzo_apps_model::{App, DeclaredImage, ImageDigests, Invalid, PathId, is_unbuilt_image};
 use mezzo_proto::v1;
 use mezzo_proto::v1::master::ImageDetails;
 use mezzo_types::AgentId;
 
 use super::{Draft, MountError};
+use crate::built_images::ImageView;
 use crate::workload::Workload;
 use crate::workloads::Workloads;
 use crate::{Error, Request, Source};
@@ -180,8 +182,12 @@ impl<'a> ImageChoice<'a> {
             && (is_unchanged || name.contains('@'));
         // Until the build, the settings of the previous image are the best estimate.
         if !is_known && !is_unbuilt_image(&name) {
-            let Some(details) = self.inspect(app, &name, workload) else { return Ok(()) };
-            settings.declared = Some(DeclaredImage::new(name, details));
+            let declared = self.saved_settings(&name).or_else(|| {
+                let details = self.inspect(app, &name, workload)?;
+                Some(DeclaredImage::new(name, details))
+            });
+            let Some(declared) = declared else { return Ok(()) };
+            settings.declared = Some(declared);
             app.mezzo.image_volumes = Some(settings);
         }
         app.derive_health_check();
@@ -209,6 +215,21 @@ impl<'a> ImageChoice<'a> {
             return Err(MountError::ImageVolume { app: app.id.clone(), paths, cause }.into());
         }
         Ok(())
+    }
+
+    /// Returns the settings that a backup has saved for a built image.
+    fn saved_settings(&self, name: &str) -> Option<DeclaredImage> {
+        built_image(name)?;
+        self.request.saved_images.iter().flatten().find(|saved| saved.image == name).cloned()
+    }
+
+    /// Asks the holders of built images first, and tells the other agents where those images are.
+    pub fn add_holders(&mut self, images: ImageView) {
+        for (question, (image, agents)) in &mut self.query {
+            let Some(built) = built_image(&question.name) else { continue };
+            images.add_holders(image);
+            *agents = [images.inspectors(&built), std::mem::take(agents)].concat();
+        }
     }
 
     /// Returns the settings of an app's image, or else notes the question or the refusal.

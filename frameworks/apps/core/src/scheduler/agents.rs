@@ -42,6 +42,7 @@ impl Scheduler {
         }
         self.operations.note_agents();
         for (agent, former) in former {
+            self.cx.images.note_agent(agent);
             self.condition_changed(agent, former);
         }
     }
@@ -78,6 +79,7 @@ impl Scheduler {
         }
 
         self.cx.missing_agents.agent_lost(agent);
+        self.cx.images.note_agent(agent);
         self.sets.forget_agent(agent);
         self.queue.forget_agent(agent);
         self.review_demands();

@@ -135,6 +135,9 @@ impl Scheduler {
         if let Some(reason) = &workload.releases().conditions.failure {
             return (Paused, Some(reason.clone()));
         }
+        if let Some(loss) = self.awaited_image(id) {
+            return (Paused, Some(format!("{id}: {loss}")));
+        }
         if let Some((Paused, reason)) = self.wait_for_dependencies(id, may_view) {
             return (Paused, Some(format!("{id}: {reason}")));
         }

@@ -4,20 +4,24 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use mezzo_apps_model::backup::Operation;
+use mezzo_apps_model::built::{KeepImage, KeptImage};
 use mezzo_apps_model::project::Outcome;
 use mezzo_apps_model::{App, Definitions, Invalid, PathId};
+use mezzo_builds::BuiltImage;
 use mezzo_types::Now;
 
-use super::Scheduler;
+use super::{Scheduler, may_return};
 use crate::chronicle::changes;
 use crate::chronicle::commands::Description;
 use crate::context::Context;
-use crate::plan::{Basis, CarryOver, Draft, ImageChoice, LostAccess, ProjectMounts, ReleasePlan};
+use crate::plan::{
+    Basis, CarryOver, Draft, ImageChoice, LostAccess, MissingImage, ProjectMounts, ReleasePlan,
+};
 use crate::projects::Record;
 use crate::workload::Workload;
 use crate::{
-    Change, Command, Deployment, DeploymentId, Error, Event, Goal, Immovable, Instance, InstanceId,
-    OperationPlan, OperationRequest, Plan, Request, Source, Transition,
+    Change, Command, Deployment, DeploymentId, Error, Event, Goal, ImageError, Immovable, Instance,
+    InstanceId, OperationPlan, OperationRequest, Plan, Request, Source, Transition,
 };
 use crate::{sets, transfers};
 
@@ -100,7 +104,14 @@ impl Scheduler {
             self.check_remaining_replicas(app)?;
         }
         CarryOver::keep_per_replica(&mut draft, &self.cx.volumes);
-        let images = ImageChoice::make(&mut draft, request, &release.pruned, &self.workloads)?;
+
+        let mut missing = MissingImage::find_all(&draft, self.cx.images.view())?;
+        let mut images = ImageChoice::make(&mut draft, request, &release.pruned, &self.workloads)?;
+        images.add_holders(self.cx.images.view());
+        if request.saved_images.is_some() {
+            images.warnings.extend(missing.drain(..).map(|missing| missing.warning()));
+        }
+
         if request.source == Source::File {
             Basis::repeat_outdated(&mut draft, &self.workloads, &self.cx);
         }
@@ -123,6 +134,7 @@ impl Scheduler {
             is_native: request.source != Source::Marathon,
             must_start: request.must_start,
             image_query: images.query,
+            missing_image: missing.into_iter().next(),
             warnings: images.warnings,
             ..plan
         })
@@ -177,8 +189,14 @@ impl Scheduler {
         if self.deployments.of(id).is_none() || !plan.displaces(id) || plan.reverts.is_some() {
             return false;
         }
-        let is_releasing = self.workloads.get(id).is_some_and(Workload::is_releasing);
-        !plan.is_native || (is_releasing && plan.apps[id].new.is_some())
+        !plan.is_native || (self.is_releasing(id) && plan.apps[id].new.is_some())
+    }
+
+    /// Returns whether an app's release is making progress. A release without its image waits for
+    /// the next release.
+    fn is_releasing(&self, id: &PathId) -> bool {
+        self.workloads.get(id).is_some_and(Workload::is_releasing)
+            && self.awaited_image(id).is_none()
     }
 
     /// Returns the numbered release that a plan replaces only by force, because it is making
@@ -189,12 +207,11 @@ impl Scheduler {
             return None;
         }
 
-        let is_releasing = |id| self.workloads.get(id).is_some_and(Workload::is_releasing);
         self.projects.replaced_by(plan).into_iter().find(|record| {
             let is_undone = plan.is_rollback() && record.release.apps.len() == 1;
             record.release.outcome == Outcome::Running
                 && !is_undone
-                && record.pending.iter().any(is_releasing)
+                && record.pending.iter().any(|id| self.is_releasing(id))
         })
     }
 
@@ -238,14 +255,12 @@ impl Scheduler {
     /// [`plan`](Self::plan).
     pub fn deploy(&mut self, now: Now, plan: Plan, force: bool) -> Result<Arc<Plan>, Error> {
         self.cx.now = now;
+        plan.check_images()?;
+
         let conflicts = self.conflicts(&plan);
         let only_joins = plan.apps.keys().all(|id| self.deployments.of(id).is_some());
-        let is_in_use = |id: &PathId| {
-            self.workloads.get(id).is_some()
-                || self.deployments.of(id).is_some()
-                || !self.projects.versions(id).is_empty()
-        };
-        self.catalog.purge_removed(&mut self.cx, is_in_use);
+        let Scheduler { catalog, deployments, projects, workloads, cx, .. } = self;
+        catalog.purge_removed(cx, |id| may_return(id, workloads, deployments, projects));
 
         if !force && let Some(record) = self.blocking_release(&plan) {
             let author = record.release.author.clone();
@@ -384,6 +399,36 @@ impl Scheduler {
         ids.iter().filter_map(|id| self.operations.describe(id)).collect()
     }
 
+    /// Has agents keep the image that a build task has left in its sandbox. Unless this fails,
+    /// [`Effect::ImageKept`](crate::Effect::ImageKept) follows, once for all equal requests.
+    pub fn keep_image(&mut self, now: Now, request: KeepImage) -> Result<(), ImageError> {
+        self.cx.now = now;
+        self.cx.images.keep(now, request)?;
+        self.settle();
+        Ok(())
+    }
+
+    /// Keeps an image even if no app uses it, until another image of its name is pinned.
+    pub fn pin_image(&mut self, now: Now, image: &BuiltImage) -> Result<KeptImage, ImageError> {
+        self.cx.now = now;
+        let pinned = self.cx.images.pin(image, &mut self.cx.store)?;
+        self.settle();
+        Ok(pinned)
+    }
+
+    /// Removes an image that no app uses. `force` gives up the rollbacks that need the image.
+    pub fn remove_image(
+        &mut self,
+        now: Now,
+        image: &BuiltImage,
+        force: bool,
+    ) -> Result<(), ImageError> {
+        self.cx.now = now;
+        self.cx.images.remove(image, force, &mut self.cx.store)?;
+        self.settle();
+        Ok(())
+    }
+
     /// Lowers `instances` by one for each index, and returns the instances that are not already
     /// leaving.
     fn scale_down(
@@ -482,6 +527,11 @@ impl Scheduler {
         }
         for id in plan.pruned() {
             self.deployments.complete(id, &mut self.cx);
+        }
+
+        // The releases of a removed project no longer keep the images of its former apps.
+        for (group, _) in plan.groups.iter().filter(|(_, group)| group.new.is_none()) {
+            self.review_images_within(group);
         }
         plan
     }

@@ -5,7 +5,7 @@ use mezzo_apps_model::{App, OnFailure, PathId, Timestamp};
 
 use super::Scheduler;
 use crate::chronicle::failures;
-use crate::plan::{Draft, ProjectReturn, ReleasePlan};
+use crate::plan::{Draft, MissingImage, ProjectReturn, ReleasePlan};
 use crate::projects::{Reaction, Record};
 use crate::workload::Workload;
 use crate::{Deployment, DeploymentId, Error, Plan};
@@ -167,6 +167,10 @@ impl Scheduler {
         let mut release = ReleasePlan { message, ..ReleasePlan::default() };
         ProjectReturn::new(target, &record.undo, false, &self.catalog, &self.workloads)?
             .write(&mut draft, &mut release)?;
+        if let Some(missing) = MissingImage::find_all(&draft, self.cx.images.view())?.first() {
+            return Err(missing.refusal());
+        }
+
         Ok(Plan {
             reverts: Some(failed.plan().id),
             is_native: true,

@@ -3,8 +3,10 @@
 use std::sync::Arc;
 
 use mezzo_apps_model::api;
+use mezzo_apps_model::built::{ImageLookup, ImageUsage, KeptImage, LostImage, SourceQuery};
 use mezzo_apps_model::project::{Project, ReleaseId};
 use mezzo_apps_model::{App, PathId, Stored, Timestamp};
+use mezzo_builds::BuiltImage;
 use mezzo_toolkit::{Mismatch, Rejections, mark_gone_advice};
 use mezzo_types::{AgentId, FrameworkId, Now};
 
@@ -14,7 +16,8 @@ use crate::sets::Report;
 use crate::volume_writers::Writer;
 use crate::workload::Workload;
 use crate::{
-    Catalog, Deployment, DeploymentId, Error, Failure, Instance, InstanceId, Plan, QueueEntry,
+    Catalog, Deployment, DeploymentId, Error, Failure, ImageAgents, Instance, InstanceId, Plan,
+    QueueEntry,
 };
 
 impl Scheduler {
@@ -189,6 +192,59 @@ impl Scheduler {
         Some(self.status_of(running, apps.keys().cloned().collect(), &may_view))
     }
 
+    /// Returns the latest [`Input::ImageAgents`](crate::Input::ImageAgents).
+    pub fn image_agents(&self) -> Option<&ImageAgents> {
+        self.cx.images.view().agents()
+    }
+
+    /// Returns the image that these sources have given, and the agent with the cache for a build.
+    pub fn find_image(&self, now: Now, query: &SourceQuery) -> ImageLookup {
+        let deployed = query.app.as_ref().and_then(|id| self.catalog.app(id)).map(Arc::as_ref);
+        let mut homes = Vec::new();
+        if let Some(app) = deployed.filter(|app| app.has_mounts()) {
+            let found =
+                (0..app.instances).filter_map(|index| self.cx.volumes.home(app, index).ok()?);
+            homes.extend(found.map(|home| &home.id));
+        }
+        self.cx.images.view().find(now.into(), query, deployed, &homes)
+    }
+
+    /// Returns a built image. Its best holders come first.
+    pub fn kept_image(&self, image: &BuiltImage) -> Option<KeptImage> {
+        self.cx.images.view().get(image)
+    }
+
+    /// Returns the built images of all roles, by role, name and digest.
+    pub fn kept_images(&self) -> impl Iterator<Item = KeptImage> {
+        self.cx.images.view().all()
+    }
+
+    /// Returns the built images that are degraded or lost.
+    pub fn incomplete_images(&self) -> impl Iterator<Item = KeptImage> {
+        self.cx.images.view().incomplete()
+    }
+
+    /// Returns the built images that apps use and that no agent can serve, including the images
+    /// that have no record.
+    pub fn lost_images(&self) -> Vec<LostImage> {
+        self.cx.images.view().lost()
+    }
+
+    /// Returns the built images that have a copy on `agent`, and on no other active agent.
+    pub fn images_only_on(&self, agent: &AgentId) -> Vec<KeptImage> {
+        self.cx.images.view().only_on(agent)
+    }
+
+    /// Returns the size of the built images that count toward the same limit as those of `role`.
+    pub fn image_usage(&self, role: &str) -> ImageUsage {
+        self.cx.images.view().usage(role)
+    }
+
+    /// Returns the same for each top-level role that has built images.
+    pub fn image_usages(&self) -> Vec<ImageUsage> {
+        self.cx.images.view().usages()
+    }
+
     /// Returns the apps that have instances to launch.
     pub fn queue(&self, now: Now) -> impl Iterator<Item = QueueEntry<'_>> {
         self.queue.iter().filter(|(need, _)| need.count > 0).filter_map(move |(need, offers)| {
@@ -273,7 +329,8 @@ impl Scheduler {
         id: &PathId,
         may_view: impl Fn(&PathId) -> bool,
     ) -> Option<api::Explanation> {
-        let obstacle = self.obstacle(now, self.catalog.app(id)?, &may_view);
+        let app = self.catalog.app(id)?;
+        let obstacle = self.obstacle(now, app, &may_view);
         let mut summary = match self.workloads.get(id) {
             Some(workload) => workload.summary(now, obstacle),
             None => obstacle?,
@@ -287,6 +344,11 @@ impl Scheduler {
         }
         if let Some(warning) = self.workloads.get(id).and_then(Workload::image_warning) {
             summary += &format!("; {warning}");
+        }
+        if self.awaited_image(id).is_none()
+            && let Some(loss) = self.cx.images.view().describe_loss(app)
+        {
+            summary += &format!("; {loss}");
         }
         if let Some((_, wait)) = self.wait_for_handover(id, &may_view) {
             summary += &format!("; {wait}");
@@ -351,6 +413,9 @@ impl Scheduler {
             return Some(Error::TooLarge(app.id.clone(), error).to_string());
         }
 
+        if let Some(loss) = self.awaited_image(&app.id) {
+            return Some(loss);
+        }
         if let Some((_, reason)) = self.wait_for_dependencies(&app.id, &may_view) {
             return Some(reason);
         }
@@ -372,6 +437,16 @@ impl Scheduler {
             return self.describe_writer(writer, may_view);
         }
         self.volume_obstacle(&app.id).or_else(|| workload?.obstacle(now, rejections))
+    }
+
+    /// Describes the wait of an app's instances for a built image that has no record.
+    pub(super) fn awaited_image(&self, id: &PathId) -> Option<String> {
+        let workload = self.workloads.get(id)?;
+        let images = self.cx.images.view();
+        if images.knows_all(workload.app()) || workload.need().is_none() {
+            return None;
+        }
+        images.describe_loss(workload.app())
     }
 
     /// Describes an app's wait for the volumes of its project, or for room beside them.

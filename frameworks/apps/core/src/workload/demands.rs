@@ -171,6 +171,7 @@ impl Workload {
         }
         statement.exclude_agents(cx.engine.conditions().excluded_agents(&app.task_network()));
         statement.exclude_agents(rejections.agents_without_grant());
+        statement.exclude_agents(cx.images.view().unsuited_agents(app));
         statement.avoid_maintenance(cx.config.maintenance_lead);
         if !app.may_leave_region() {
             statement.stay_in_region();
@@ -182,7 +183,8 @@ impl Workload {
         // A suspicion may be wrong, so a spare is not worth an eviction.
         let (_, launches) = self.next_launches();
         let only_spares = (1..=self.instances.count(Mark::NeedsSpare)).contains(&launches);
-        let preempt = cx.config.preempt && !only_spares && may_preempt_anywhere(app);
+        let may_start = may_preempt_anywhere(app) && cx.images.view().serves_all(app);
+        let preempt = cx.config.preempt && !only_spares && may_start;
 
         let mut demands = Vec::new();
         if self.kind() != Kind::PerAgent {

@@ -247,6 +247,9 @@ impl Workload {
         if let Some(mismatch) = check_external_volumes(attempt.app, offer, cx) {
             return Err(vec![mismatch]);
         }
+        if let Some(mismatch) = cx.images.view().check_agent(attempt.app, offer.agent()) {
+            return Err(vec![mismatch]);
+        }
 
         if attempt.app.has_mounts() {
             self.launch_at_home(attempt, offer, cx)?;
@@ -601,9 +604,15 @@ impl Workload {
 
         let earlier_bytes = offer.launch_bytes();
         if attempt.app.is_pod() {
-            offer.launch_group(attempt.app.task_group(&launch, |name| task_id(Some(name))));
+            let mut group = attempt.app.task_group(&launch, |name| task_id(Some(name)));
+            for task in &mut group.task_group.tasks {
+                cx.images.view().add_holders_to_task(task);
+            }
+            offer.launch_group(group);
         } else {
-            offer.launch(attempt.app.task_info(&launch));
+            let mut task = attempt.app.task_info(&launch);
+            cx.images.view().add_holders_to_task(&mut task);
+            offer.launch(task);
         }
         cx.launch_bytes.take(&attempt.app.role, offer.launch_bytes() - earlier_bytes);
 
@@ -664,7 +673,8 @@ fn may_have_stray(app: &App, agent: &AgentId, cx: &Context) -> bool {
     ids.any(|id| id.app == app.id || (app.writes_mounts() && id.app.parent() == app.id.parent()))
 }
 
-/// Checks the problems and the region of an agent that is to get a new instance of `app`.
+/// Checks the problems, the architecture and the region of an agent that is to get a new instance
+/// of `app`.
 pub(crate) fn check_machine(
     app: &App,
     network: &NetworkMode,
@@ -672,6 +682,7 @@ pub(crate) fn check_machine(
     cx: &Context,
 ) -> Vec<Mismatch> {
     let mut mismatches = Vec::from_iter(cx.engine.conditions().check(&agent.id, network));
+    mismatches.extend(cx.images.view().check_agent(app, agent));
     let is_remote = agent.region.is_some() && agent.region != cx.region;
     if is_remote && !app.may_leave_region() {
         mismatches.push(Mismatch::Policy("a remote region needs a constraint for @region"));

@@ -213,6 +213,14 @@ impl Workload {
     ) -> Result<(), NoPlace> {
         let Some(old) = self.instances.get(id) else { return Ok(()) };
         let Some(app) = self.instances.target().replacement() else { return Ok(()) };
+
+        let images = cx.images.view();
+        if !images.knows_all(app) {
+            return Err(NoPlace::NoLaunch("its image is lost"));
+        }
+        if let Some(mismatch) = images.check_agent(app, place) {
+            return Err(NoPlace::Mismatch(mismatch));
+        }
         Ok(self.search.pulls.require(app, &place.id, old, cx)?)
     }
 

@@ -37,16 +37,20 @@ impl Pulls {
         old: &Instance,
         cx: &mut Context,
     ) -> Result<(), MissingImage> {
-        let images = app.task_images();
+        let images = app.pulled_images();
         let is_stored = old.agent.id == *agent
-            && images == old.app.task_images()
+            && images == old.app.pulled_images()
             && images.values().all(|image| image.cached != Some(false));
         if images.is_empty() || is_stored {
             return Ok(());
         }
 
         let state = self.0.entry((agent.clone(), app.config_version())).or_insert_with(|| {
-            cx.ask(Effect::Pull(Pull { app: app.clone(), agent: agent.clone() }));
+            let mut images = Vec::from_iter(images.into_values());
+            for image in &mut images {
+                cx.images.view().add_holders(image);
+            }
+            cx.ask(Effect::Pull(Pull { app: app.clone(), agent: agent.clone(), images }));
             Err(MissingImage::Downloading)
         });
         state.clone()
@@ -61,7 +65,7 @@ impl Pulls {
     }
 
     pub fn end(&mut self, pull: &Pull, result: Result<(), String>, cx: &mut Context) {
-        let Pull { app, agent } = pull;
+        let Pull { app, agent, .. } = pull;
         let Some(state) = self.0.get_mut(&(agent.clone(), app.config_version())) else { return };
         *state = result.map_err(MissingImage::Failed);
 

@@ -3,6 +3,8 @@
 mod admission;
 mod autoscaling;
 mod backups;
+mod build_simulation;
+mod built_images;
 mod carry_over;
 mod checker;
 mod claims;
@@ -22,6 +24,7 @@ mod gate;
 mod growth;
 mod handovers;
 mod https;
+mod image_stores;
 mod images;
 mod instances;
 mod jobs;

@@ -21,7 +21,7 @@ use crate::projects;
 use crate::steps::{Fault, Work};
 use crate::world::{Records, World, app, id, job, resident};
 
-const SAMPLES: [&str; 13] = [
+const SAMPLES: [&str; 14] = [
     include_str!("records/1.tsv"),
     include_str!("records/2.tsv"),
     include_str!("records/3.tsv"),
@@ -35,6 +35,7 @@ const SAMPLES: [&str; 13] = [
     include_str!("records/11.tsv"),
     include_str!("records/12.tsv"),
     include_str!("records/13.tsv"),
+    include_str!("records/14.tsv"),
 ];
 /// Fields that are still read, but no longer written.
 const FORMER_FIELDS: [&str; 2] = ["step", "workload/hold/Paused"];
@@ -121,6 +122,7 @@ fn scenario() -> Records {
     let special = special
         .chain(records_of_releases())
         .chain(records_of_project())
+        .chain(crate::built_images::records())
         .chain(crate::carry_over::records())
         .chain(crate::lifecycle::records())
         .chain(records_of_operations())

@@ -10,6 +10,7 @@ use mezzo_proto::v1::{Image, TaskState};
 use mezzo_tests_scripted_master::Task;
 
 use crate::cluster::Cluster;
+use crate::image_stores::built;
 
 /// Each tag but `missing` exists, and begins with the digest `sha256:0`.
 #[derive(Default)]
@@ -48,8 +49,8 @@ impl Registry {
         }
     }
 
-    pub fn pull(&mut self, Pull { app, agent }: &Pull) -> Result<(), String> {
-        for image in app.task_images().values() {
+    pub fn pull(&mut self, Pull { agent, images, .. }: &Pull) -> Result<(), String> {
+        for image in images.iter().filter(|image| built(image).is_none()) {
             self.download(agent.as_str(), image)?;
         }
         Ok(())

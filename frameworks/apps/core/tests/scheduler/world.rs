@@ -25,6 +25,7 @@ use crate::cluster::{Cluster, ClusterExt, ROLE, empty_cluster};
 use crate::data_ledger::{Ledger, key_in};
 use crate::disks::Disks;
 use crate::https::Site;
+use crate::image_stores::ImageStores;
 use crate::registry::Registry;
 use crate::steps::Steps;
 
@@ -77,6 +78,7 @@ pub struct World {
     pub steps: Steps,
     pub load: Load,
     pub registry: Registry,
+    pub images: ImageStores,
     pub site: Site,
     pub records: Records,
     pub written_bytes: usize,
@@ -113,6 +115,7 @@ impl World {
             steps: Steps::default(),
             load: Load::default(),
             registry: Registry::default(),
+            images: ImageStores::default(),
             site: Site::default(),
             records: BTreeMap::new(),
             written_bytes: 0,
@@ -190,6 +193,7 @@ impl World {
     pub fn plan(&self, change: Change, mut request: Request) -> Result<Plan, Error> {
         let mut plan = loop {
             let plan = self.scheduler.plan_for(self.now(), change.clone(), &request, &|_| false)?;
+            plan.check_images()?;
             if plan.image_query.is_empty() {
                 break plan;
             }
@@ -406,6 +410,7 @@ impl World {
         self.scheduler =
             Scheduler::restore(config, self.now(), seed, records, from_backup).unwrap();
         self.checker.published.clear();
+        self.images.forget_leader();
         self.site.publish(self.scheduler.catalog(), &id("/web"));
         self.reconnect();
     }
@@ -429,16 +434,19 @@ impl World {
             let is_accept = call.accept.is_some();
             self.cluster.call(call);
             if is_accept {
+                self.images.provision(&mut self.cluster);
                 self.registry.provision(&mut self.cluster);
                 self.peak_tasks = self.peak_tasks.max(self.cluster.live_tasks().count());
             }
         } else if let Some(input) = self.cluster.events.pop_front() {
             self.deliver(input);
+        } else if let Some(input) = self.images.poll(&self.cluster, &self.scheduler) {
+            self.deliver(input);
         } else if self.cluster.now_ms < end_ms {
             let timeout =
                 self.scheduler.poll_timeout().map(|deadline| deadline.div_ceil(1_000_000));
-            let next =
-                timeout.into_iter().chain(self.cluster.next_deadline_ms()).fold(end_ms, u64::min);
+            let deadlines = [timeout, self.cluster.next_deadline_ms(), self.images.deadline_ms()];
+            let next = deadlines.into_iter().flatten().fold(end_ms, u64::min);
             self.disks.write(&self.cluster, &self.steps.frozen(&self.cluster));
             self.cluster.advance_to(next);
             self.steps.advance(&mut self.cluster, &mut self.disks);
@@ -497,7 +505,7 @@ impl World {
         }
     }
 
-    fn finish_round(&mut self) {
+    pub fn finish_round(&mut self) {
         while let Some(effect) = self.scheduler.poll_effect() {
             if self.crash_after.take_if(|count| *count == 0).is_some() {
                 return self.fail_over();
@@ -589,8 +597,12 @@ impl World {
             Effect::TakeInventory => self.deliver(Input::Inventory(Box::new(self.cluster.state()))),
             Effect::Pull(pull) => {
                 let result = self.registry.pull(&pull);
+                let result = result.and_then(|()| self.images.pull(&pull, &self.cluster));
                 self.deliver(Input::Pulled(pull, result));
             }
+            Effect::ListAgents => self.images.survey_at(self.cluster.now_ms),
+            Effect::CallAgent(call) => self.images.start(call, &self.cluster, &self.scheduler),
+            Effect::ImageKept(task, result) => self.images.end_build(task, result),
             Effect::ReadQuotas => self.deliver(Input::Quotas(self.cluster.quotas())),
             Effect::ReadRequests(app) => {
                 let load = self.load.read_requests(&self.cluster);

@@ -97,6 +97,14 @@ pub(crate) fn image(app: &App, docker: &Docker) -> v1::Image {
     }
 }
 
+pub(crate) fn mounted_image(name: &str) -> v1::Image {
+    v1::Image {
+        r#type: v1::image::Type::Docker as i32,
+        docker: Some(v1::image::Docker { name: name.to_owned(), ..Default::default() }),
+        ..Default::default()
+    }
+}
+
 /// A pinned image cannot change, so its launch must not depend on the registry.
 fn forces_pull(app: &App, docker: &Docker) -> bool {
     docker.force_pull_image && app.digest(&docker.image).is_none()
@@ -196,11 +204,7 @@ fn volume(app: &App, volume: &Volume) -> v1::Volume {
         container_path: volume.container_path.clone(),
         host_path: volume.host_path.clone(),
         source: of_secret.or(named),
-        image: volume.image.clone().map(|name| v1::Image {
-            r#type: v1::image::Type::Docker as i32,
-            docker: Some(v1::image::Docker { name, ..Default::default() }),
-            ..Default::default()
-        }),
+        image: volume.image.as_deref().map(mounted_image),
         image_file: volume.image_file.clone(),
     }
 }

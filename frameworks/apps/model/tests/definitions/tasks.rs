@@ -80,6 +80,7 @@ fn container_has_mappings_volumes_and_an_indexed_host_name() {
         [
             (VolumeSource::HostPath(_), true),
             (VolumeSource::Secret(_), true),
+            (VolumeSource::ImageFile { .. }, true),
             (VolumeSource::Named { .. }, false),
             (VolumeSource::Secret(_), true)
         ]
