@@ -5,6 +5,8 @@ mod acme;
 mod apply;
 mod backup;
 pub(crate) mod backup_facts;
+mod builds;
+mod built_images;
 mod client;
 mod compose;
 mod defaults;
@@ -33,12 +35,18 @@ mod tasks;
 mod versions;
 mod volumes;
 
-use mezzo_apps_model::PathId;
-use mezzo_apps_model::api::{Apply, ApplyMode, Restart};
+use mezzo_apps_model::api::{Apply, ApplyMode, PREFIX, Restart};
+use mezzo_apps_model::{ImageVolumes, PathId, unbuilt_image};
+use mezzo_builds::BuiltImage;
 use serde_json::Value;
 
 pub(crate) use self::acme::{AcmeArguments, acme};
 pub(crate) use self::backup::{AgentSets, StorageArguments, backup_storage};
+pub(crate) use self::builds::{
+    BuildArguments, BuiltImageRow, abbreviate_images, build_image, kept_image, list_built_images,
+    remove_built_image,
+};
+use self::builds::{BuildFlags, Sources, complete_name};
 use self::client::{Client, SchedulerFlag};
 use self::defaults::{Defaults, RelativeId};
 use self::deploy::{DeployFlags, ValueFlags, WaitFlags};
@@ -57,7 +65,7 @@ pub(crate) use self::secret::input::read as read_secret;
 pub(crate) use self::secret::{SecretArguments, default_role_of_apps, secret, service_references};
 pub(crate) use self::tasks::{AppTasks, instance_of};
 use crate::arguments::Global;
-use crate::output::failure::Failure;
+use crate::output::failure::{Failure, note};
 use crate::task::logs::LogOptions;
 use crate::task::session::{self, ExecArguments};
 
@@ -66,6 +74,7 @@ use crate::task::session::{self, ExecArguments};
 Examples:
   mezzo app create web --image nginx -p 80 --instances 3 --route web.localhost --wait
   mezzo app update web --image nginx:alpine --wait
+  mezzo app create api --build . -p 8000 --route api.localhost --wait
   mezzo app apply -f compose.yaml -m 'new checkout' --wait
   mezzo app rollback shop --wait
   mezzo app run shop/web -- ./manage.py check
@@ -232,6 +241,8 @@ struct Definition<F: clap::Args> {
     #[command(flatten)]
     task: TaskFlags,
     #[command(flatten)]
+    build: BuildFlags,
+    #[command(flatten)]
     network: NetworkFlags,
     #[command(flatten)]
     specific: F,
@@ -242,20 +253,71 @@ struct Definition<F: clap::Args> {
 impl<F: clap::Args> Definition<F> {
     /// Creates or updates the app. `write` enters the specific flags.
     async fn apply(
-        &self,
+        mut self,
         client: &Client,
         mode: ApplyMode,
         write: fn(&F, &mut Draft),
     ) -> Result<(), Failure> {
+        let id = self.app.id(client)?;
+        if let Some(build) = self.build.build(id.segments().next_back().unwrap_or_default()) {
+            self.build_image(client, Sources::read(build).await?.for_app(&id), mode, write).await?;
+        } else if let Some(name) = self.task.image()
+            && name.starts_with(BuiltImage::SCHEME)
+        {
+            let image = complete_name(client, name).await?;
+            self.task.set_image(image.to_string());
+        }
+
+        deploy::apply(client, self.request(client, mode, write).await?, &self.deploy).await
+    }
+
+    /// Makes the image of `sources` the app's image. A dry run builds nothing.
+    async fn build_image(
+        &mut self,
+        client: &Client,
+        sources: Sources,
+        mode: ApplyMode,
+        write: fn(&F, &mut Draft),
+    ) -> Result<(), Failure> {
+        // A trial finds the app's role, and shows a mistake in the flags before a long build.
+        self.task.set_image(unbuilt_image(sources.name()));
+        let request = self.request(client, mode, write).await?;
+        let trial = Apply { dry_run: true, force: self.deploy.force, ..request };
+        let plan = client.submit(&format!("{PREFIX}/apply"), trial).await?;
+        let Some(role) = plan.roles.values().next() else {
+            return Err(Failure::new("the app scheduler has not named the role of the app"));
+        };
+
+        if !self.deploy.dry_run {
+            self.task.set_image(sources.build(client, role).await?.to_string());
+        } else if let Some(image) = sources.find(client, role).await? {
+            self.task.set_image(image.to_string());
+        } else {
+            note(&format!("would build {}", sources.name()));
+        }
+        Ok(())
+    }
+
+    async fn request(
+        &self,
+        client: &Client,
+        mode: ApplyMode,
+        write: fn(&F, &mut Draft),
+    ) -> Result<Apply, Failure> {
         let definition = if mode == ApplyMode::Update {
             self.patch(client, write).await?
         } else {
             let defaults = self.task.defaults(&self.app.id(client)?, &client.global)?;
             let mut draft = self.fill_in(client, defaults, write).await?;
             Defaults::of(&client.global).fill_in(&mut draft.changes);
+
+            // Each change of the sources replaces the tasks, which must not empty a `VOLUME`.
+            if self.build.are_given() && draft.changes.mezzo.job.is_none() {
+                draft.changes.mezzo.image_volumes = Some(ImageVolumes::default());
+            }
             draft.into_json()
         };
-        deploy::apply(client, Apply { definition, mode, ..Apply::default() }, &self.deploy).await
+        Ok(Apply { definition, mode, ..Apply::default() })
     }
 
     /// Returns the merge patch for an app, or a list of patches for the backups of a project.

@@ -301,7 +301,7 @@ pub(crate) enum Command {
     Fs(FsArguments),
     /// Copy a file or directory from or to a task.
     Cp(CpArguments),
-    /// List, pull and remove the container images of agents.
+    /// Build, list, pull and remove container images.
     Images(ImagesArguments),
     /// List and remove persistent and named volumes.
     Volumes(VolumesArguments),
@@ -416,6 +416,21 @@ mod tests {
     #[test]
     fn command_line_is_consistent() {
         Arguments::command().debug_assert();
+    }
+
+    /// clap would store both values under one id, and panic when it reads the wrong type.
+    #[test]
+    fn no_positional_argument_has_the_id_of_a_global_flag() {
+        let mezzo = Arguments::command();
+        let globals = Vec::from_iter(mezzo.get_arguments().map(Arg::get_id));
+
+        let mut commands = Vec::from_iter(mezzo.get_subcommands());
+        while let Some(command) = commands.pop() {
+            for id in command.get_positionals().map(Arg::get_id) {
+                assert!(!globals.contains(&id), "{id} of {}", command.get_name());
+            }
+            commands.extend(command.get_subcommands());
+        }
     }
 
     #[test]

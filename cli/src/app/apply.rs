@@ -70,8 +70,8 @@ pub(super) async fn run(client: &Client, arguments: ApplyArguments) -> Result<()
 
     if compose != ComposeFlags::default() {
         return Err(Failure::new(
-            "--group, --profile, --env-file, --route, --route-rm, --prune, --no-start, --send and \
-             --empty need a Compose file, which has the key `services`",
+            "--group, --profile, --env-file, --route, --route-rm, --build, --prune, --no-start, \
+             --send and --empty need a Compose file, which has the key `services`",
         ));
     }
 

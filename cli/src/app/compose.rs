@@ -1,7 +1,9 @@
-//! Applies a Compose file: a dry run finds the remaining errors, then the secrets are stored and
-//! large directories imported, and then the apps change.
+//! Applies a Compose file: a dry run finds the remaining errors, then the images are built, the
+//! secrets stored and large directories imported, and then the apps change.
 
 mod archive;
+mod images;
+mod requests;
 mod routes;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,14 +11,16 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
-use mezzo_apps_compose::{DefaultFiles, Options, ServiceDefinition, Translation, translate};
+use mezzo_apps_compose::{DefaultFiles, Options, Translation, translate};
 use mezzo_apps_model::api::{self, Apply, PREFIX, Plan};
 use mezzo_apps_model::{App, PathId, Timestamp};
 use mezzo_sdk::v1::master::response::GetAgents;
 use serde_json::Value;
 
+use self::images::ProjectImages;
+use self::requests::{Requests, invalid_file};
 use self::routes::PublishFlags;
-use super::client::{Client, RequestError};
+use super::client::Client;
 use super::defaults::Defaults;
 use super::deploy::{self, DeployFlags};
 use super::volumes;
@@ -41,6 +45,11 @@ pub(super) struct ComposeFlags {
 
     #[command(flatten)]
     routes: PublishFlags,
+
+    /// Build each service that has `build`, even if a registry has its `image`. Unchanged sources
+    /// keep their images.
+    #[arg(long)]
+    build: bool,
 
     /// Remove the group's services that the file no longer has, once the release has succeeded.
     /// Their volumes are kept.
@@ -86,7 +95,7 @@ pub(super) async fn apply(
     flags: &ComposeFlags,
     deploy: &DeployFlags,
 ) -> Result<(), Failure> {
-    let mut options = options(client, &paths[0], flags).await?;
+    let mut options = options(client, &paths[0], flags, &template).await?;
     let mut translation = translate_for_cluster(client, &documents, &mut options).await?;
 
     print_files(paths, &translation);
@@ -103,41 +112,47 @@ pub(super) async fn apply(
         check_unconfirmed(&translation, stored)?;
     }
     translation.check_volumes(stored);
-    let remove = pruned_apps(stored, &translation, flags.prune);
 
-    let pending_secrets = translation.secrets.keys().cloned().collect();
-    let template = Apply {
-        dry_run: deploy.dry_run,
-        force: deploy.force,
-        must_start: true,
-        pending_secrets,
-        ..template
-    };
-    let request = |definitions: &[ServiceDefinition]| {
-        let services = definitions.iter().map(|service| service.json().clone());
-        let definition = Defaults::of(&client.global).complete(services.collect());
-        Apply { definition, ..template.clone() }
-    };
-
-    // A dry run comes first, so that an invalid file stores no secret and no data.
-    let trial = |translation: &Translation| Apply {
-        dry_run: true,
+    let requests = Requests {
+        client,
+        template: Apply {
+            dry_run: deploy.dry_run,
+            force: deploy.force,
+            must_start: true,
+            pending_secrets: translation.secrets.keys().cloned().collect(),
+            ..template
+        },
+        remove: pruned_apps(stored, &translation, flags.prune),
         // Services that do not start yet need no room.
-        force: deploy.force || flags.no_start,
-        // The definitions of an invalid file have placeholders, which could never start.
-        must_start: translation.messages.errors.is_empty(),
-        remove: remove.clone(),
-        ..request(&translation.definitions)
+        accepts_wait: deploy.force || flags.no_start,
     };
-    let mut plan = check(client, trial(&translation), &mut translation).await?;
-    if translation.publication.needs_image_ports {
-        options.routing.image_ports = Some(plan.image_ports);
-        translation = translate(documents, &options);
-        plan = check(client, trial(&translation), &mut translation).await?;
+
+    // A dry run comes first, so that an invalid file builds nothing, and stores no secret or data.
+    let mut images = ProjectImages::default();
+    if translation.messages.errors.is_empty() {
+        images = ProjectImages::find(client, &translation, stored).await?;
+        images.insert_into(&mut translation);
+    }
+    let mut plan = requests.check(&mut translation).await?;
+    images::print_registry_images(&translation);
+
+    // The new images may declare volumes, ports and checks, which need another dry run.
+    if !deploy.dry_run && !images.are_built() {
+        images.build(client).await?;
+        images.insert_into(&mut translation);
+        plan = requests.check(&mut translation).await?;
     }
 
-    routes::check_other_apps(&translation, stored, &remove)?;
+    if translation.publication.needs_image_ports && images.are_built() {
+        options.routing.image_ports = Some(plan.image_ports);
+        translation = translate(documents, &options);
+        images.insert_into(&mut translation);
+        plan = requests.check(&mut translation).await?;
+    }
+
+    routes::check_other_apps(&translation, stored, &requests.remove)?;
     if deploy.dry_run {
+        images.print_missing();
         print_uploads(&translation);
     }
     routes::print(&translation, &options.routing);
@@ -145,11 +160,24 @@ pub(super) async fn apply(
         pin_secrets(client, &mut translation, &plan, deploy.dry_run).await?;
     }
 
-    let unstarted = translation.unstarted(stored);
+    release(&requests, &translation, &plan, &options, flags, deploy).await
+}
+
+/// Imports the large directories of a checked file, and deploys its definitions.
+async fn release(
+    requests: &Requests<'_>,
+    translation: &Translation,
+    plan: &Plan,
+    options: &Options,
+    flags: &ComposeFlags,
+    deploy: &DeployFlags,
+) -> Result<(), Failure> {
+    let client = requests.client;
+    let unstarted = translation.unstarted(&options.apps);
     if !deploy.dry_run && !translation.imports.is_empty() {
         // The scheduler needs the definitions to choose an agent that suits the services.
         if !unstarted.is_empty() {
-            client.submit(&format!("{PREFIX}/apply"), request(&unstarted)).await?;
+            client.submit(&format!("{PREFIX}/apply"), requests.part(&unstarted)).await?;
         }
         for import in &translation.imports {
             archive::send(client, &translation.group, plan.roles.values().next(), import).await?;
@@ -157,20 +185,20 @@ pub(super) async fn apply(
     }
 
     if !flags.no_start {
-        let whole = Apply { remove, ..request(&translation.definitions) };
-        deploy::apply(client, whole, deploy).await?;
+        deploy::apply(client, requests.whole(translation), deploy).await?;
         if !deploy.waits() && !deploy.dry_run && !options.routing.added.is_empty() {
-            routes::print_urls(client, &translation).await?;
+            routes::print_urls(client, translation).await?;
         }
         if deploy.waits()
-            && let Err(failure) = check_deliveries(client, &translation).await
+            && let Err(failure) = check_deliveries(client, translation).await
         {
             warn(&format!("could not check that the local changes have arrived: {failure}"));
         }
         return Ok(());
     }
+
     if !unstarted.is_empty() {
-        deploy::apply(client, request(&unstarted), deploy).await?;
+        deploy::apply(client, requests.part(&unstarted), deploy).await?;
     }
     note("no service or job was started or updated; apply the file without --no-start for that");
     Ok(())
@@ -187,7 +215,8 @@ async fn translate_for_cluster(
     let needs_agents = first.has_host_paths || !first.publication.agent_ports.is_empty();
     let needs_routers =
         !first.publication.router_ports.is_empty() || !options.routing.added.is_empty();
-    if first.definitions.is_empty() || !(needs_agents || needs_routers) {
+    let needs_registries = first.registry_images.iter().any(|image| image.needs_check);
+    if first.definitions.is_empty() || !(needs_agents || needs_routers || needs_registries) {
         return Ok(first);
     }
 
@@ -197,6 +226,13 @@ async fn translate_for_cluster(
     if needs_routers {
         options.routing.project = routes::ask_scheduler(client, &first).await?;
     }
+    let second = translate(documents.to_vec(), options);
+
+    // The name of an image may be wrong in an invalid file, for example without its variables.
+    if !needs_registries || !second.messages.errors.is_empty() {
+        return Ok(second);
+    }
+    images::ask_registries(client, &second, options).await?;
     Ok(translate(documents.to_vec(), options))
 }
 
@@ -278,7 +314,12 @@ fn print_uploads(translation: &Translation) {
     }
 }
 
-async fn options(client: &Client, path: &Path, flags: &ComposeFlags) -> Result<Options, Failure> {
+async fn options(
+    client: &Client,
+    path: &Path,
+    flags: &ComposeFlags,
+    request: &Apply,
+) -> Result<Options, Failure> {
     let directory = directory_of(path).map_err(|error| {
         Failure::from_error(format!("could not find the directory of {}", path.display()), &error)
     })?;
@@ -301,6 +342,9 @@ async fn options(client: &Client, path: &Path, flags: &ComposeFlags) -> Result<O
         lacks_agents: false,
         send: flags.send.clone(),
         empty: flags.empty.clone(),
+        build: flags.build,
+        missing_images: BTreeSet::new(),
+        pull: request.pull.clone(),
         now: Timestamp::default().plus(UNIX_EPOCH.elapsed().unwrap_or_default()),
     })
 }
@@ -353,37 +397,6 @@ fn pruned_apps(stored: &[App], translation: &Translation, prune: bool) -> BTreeS
     let names = Vec::from_iter(ids.iter().map(PathId::as_str)).join(", ");
     warn(&format!("no longer in the file: {names}; --prune removes such services"));
     BTreeSet::new()
-}
-
-/// Sends a dry run, and fails with the errors of both the file and the scheduler.
-async fn check(
-    client: &Client,
-    request: Apply,
-    translation: &mut Translation,
-) -> Result<Plan, Failure> {
-    let outcome = client.submit(&format!("{PREFIX}/apply"), request).await;
-    if let Err(RequestError::Refused(_, refusal)) = &outcome {
-        for detail in &refusal.details {
-            translation.add_error(detail);
-        }
-    }
-
-    if translation.messages.errors.is_empty() {
-        return Ok(outcome?);
-    }
-
-    let failure = invalid_file(translation);
-    if client.network(&PathId::root()).await.is_ok_and(|network| !network.enabled) {
-        return Err(failure.hint(
-            "Compose files need images and the cluster network; `mezzo dev` has both only as root",
-        ));
-    }
-    Err(failure)
-}
-
-fn invalid_file(translation: &Translation) -> Failure {
-    let errors = translation.messages.error_lines().join("\n  ");
-    Failure::new(format!("could not apply the file, so nothing was changed\n  {errors}"))
 }
 
 /// Stores the secrets in the roles of their apps, and writes their versions into the definitions. A

@@ -8,6 +8,7 @@ use mezzo_apps_model::{AppChange, AppDefinition, ChangeKind, FieldChange, PathId
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::builds::abbreviate_images;
 use super::client::{Client, RequestError};
 use super::{holds, progress, show, volumes};
 use crate::arguments::values::positive_duration;
@@ -303,7 +304,8 @@ pub(super) fn describe_field(change: &FieldChange) -> String {
     let is_reference = path
         .strip_prefix("secretVersions.")
         .is_some_and(|name| name.starts_with(mezzo_types::SERVICE_SCHEME));
-    match (old, new) {
+
+    let line = match (old, new) {
         (Value::Null, _) if change.is_hidden() => format!("+ {path}"),
         (_, Value::Null) if change.is_hidden() => format!("- {path}"),
         _ if change.is_hidden() => format!("~ {path}"),
@@ -314,7 +316,8 @@ pub(super) fn describe_field(change: &FieldChange) -> String {
             format!("~ {path}: new tasks get the current value")
         }
         _ => format!("~ {path}: {old} -> {new}"),
-    }
+    };
+    abbreviate_images(&line)
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@ use mezzo_apps_model::{App, PathId, Timestamp};
 use mezzo_health::Silence;
 use serde::Serialize;
 
+use super::builds::abbreviate_images;
 use super::client::Client;
 use super::show;
 use crate::output::failure::Failure;
@@ -233,7 +234,7 @@ fn program(app: &App) -> String {
     if app.is_pod() {
         return format!("pod: {}", containers(app));
     }
-    app.image().map_or_else(|| command(app), str::to_owned)
+    app.image().map_or_else(|| command(app), abbreviate_images)
 }
 
 pub(super) fn containers(app: &App) -> String {

@@ -25,8 +25,8 @@ const REFRESH_INTERVAL: Duration = Duration::from_millis(200);
 /// scheduler.
 const IDLE_INTERVAL: Duration = Duration::from_secs(5);
 /// Time to wait for a lost scheduler. It covers a failover of both the scheduler and the master.
-const RECONNECT_TIMEOUT: Duration = Duration::from_secs(60);
-const RECONNECT_INTERVAL: Duration = Duration::from_millis(500);
+pub(super) const RECONNECT_TIMEOUT: Duration = Duration::from_secs(60);
+pub(super) const RECONNECT_INTERVAL: Duration = Duration::from_millis(500);
 /// Maximum number of apps that are read one by one. For more, one list of all apps is cheaper.
 const SINGLE_READS_MAX: usize = 8;
 

@@ -20,6 +20,7 @@ use serde::Serialize;
 
 use self::role::RoleSecrets;
 pub(crate) use self::uses::default_role_of_apps;
+pub(super) use self::uses::find_scheduler;
 use super::client::SchedulerFlag;
 use super::deploy::{DeployFlags, ValueFlags, WaitFlags};
 use crate::arguments::Global;

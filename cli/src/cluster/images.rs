@@ -1,14 +1,16 @@
-//! `mezzo images`: lists, pulls and removes the images of agents.
+//! `mezzo images`: builds images, and lists, pulls and removes the images of agents.
 
-use mezzo_sdk::Agent;
+use mezzo_builds::BuiltImage;
 use mezzo_sdk::v1::AgentInfo;
 use mezzo_sdk::v1::agent::StoredImage;
+use mezzo_sdk::{Agent, OperatorError};
 use serde::Serialize;
 
+use crate::app::{self, BuildArguments, BuiltImageRow};
 use crate::arguments::Global;
 use crate::client::agent_calls::Agents;
-use crate::output::failure::{Failure, note};
-use crate::output::{self, Row, quantity};
+use crate::output::failure::{Failure, note, warn};
+use crate::output::{self, Format, Row, quantity};
 use crate::task::usage::amount::bytes;
 
 /// Length of `sha256:` and twelve digits, which is how Docker abbreviates digests.
@@ -26,14 +28,28 @@ pub(crate) struct ImagesArguments {
 
 #[derive(Debug, clap::Subcommand)]
 enum ImagesCommand {
-    /// List the images that agents have (the default).
+    /// List the images that the cluster has built, and the images that agents have unpacked (the
+    /// default).
     #[command(alias = "list")]
-    Ls,
+    Ls {
+        /// List only the built images. JSON has them only with this flag.
+        #[arg(long)]
+        built: bool,
+    },
+    /// Build an image in the cluster from a Dockerfile and local files.
+    Build(Box<BuildArguments>),
     /// Download the current version of an image, so that tasks start without waiting for it.
     Pull { image: String },
     /// Remove an image that no task uses.
     #[command(alias = "remove")]
-    Rm { image: String },
+    Rm {
+        /// Name of the image. The digest of a built image may be abbreviated as in `ls`; with
+        /// --agent, only that agent's unpacked files are removed.
+        image: String,
+        /// Remove a built image even if a rollback needs it.
+        #[arg(long)]
+        force: bool,
+    },
     /// Remove all images and cached files that no task uses.
     Prune {
         /// Image to keep; may be repeated.
@@ -44,8 +60,15 @@ enum ImagesCommand {
 
 pub(crate) async fn images(global: &Global, arguments: ImagesArguments) -> Result<(), Failure> {
     let agents = Agents { global, agent_filter: arguments.agent.as_deref() };
-    match arguments.command.unwrap_or(ImagesCommand::Ls) {
-        ImagesCommand::Ls => list(&agents).await,
+    match arguments.command.unwrap_or(ImagesCommand::Ls { built: false }) {
+        ImagesCommand::Ls { built: false } => list(&agents).await,
+        ImagesCommand::Ls { built: true } if agents.agent_filter.is_some() => {
+            Err(Failure::new("--built lists the whole cluster's images, and does not take --agent"))
+        }
+        ImagesCommand::Ls { built: true } => {
+            output::print(global.output, &app::list_built_images(global).await?.unwrap_or_default())
+        }
+        ImagesCommand::Build(build) => app::build_image(global, *build, arguments.agent).await,
         ImagesCommand::Pull { image } => {
             let pull = async |agent: Agent, AgentInfo { hostname: host, .. }: &AgentInfo| {
                 let digest =
@@ -55,7 +78,12 @@ pub(crate) async fn images(global: &Global, arguments: ImagesArguments) -> Resul
             };
             agents.for_each_agent(pull).await?.check()
         }
-        ImagesCommand::Rm { image } => remove(&agents, &image).await,
+        ImagesCommand::Rm { image, force }
+            if image.starts_with(BuiltImage::SCHEME) && agents.agent_filter.is_none() =>
+        {
+            app::remove_built_image(global, &image, force).await
+        }
+        ImagesCommand::Rm { image, .. } => remove(&agents, &image).await,
         ImagesCommand::Prune { except } => {
             let prune = async |agent: Agent, AgentInfo { hostname: host, .. }: &AgentInfo| {
                 let pruned = agent.remove_unused_images(except.clone()).await?;
@@ -72,17 +100,50 @@ pub(crate) async fn images(global: &Global, arguments: ImagesArguments) -> Resul
     }
 }
 
+/// Prints the built images, and then the unpacked images if the user may list those.
 async fn list(agents: &Agents<'_>) -> Result<(), Failure> {
+    let format = agents.global.output;
+    let built = built_rows(agents).await;
+    if let Some(rows) = built.as_ref().filter(|rows| !rows.is_empty()) {
+        output::print(format, rows)?;
+    }
+
     let fetch_rows = async |agent: Agent, AgentInfo { hostname: host, .. }: &AgentInfo| {
-        Ok(Vec::from_iter(
-            agent.images().await?.into_iter().map(|image| ImageRow::new(image, host)),
-        ))
+        let images = match agent.images().await {
+            // A developer sees only the built images.
+            Err(OperatorError::Refused { code: 403, .. }) if built.is_some() => return Ok(None),
+            answer => answer?,
+        };
+        Ok(Some(Vec::from_iter(images.into_iter().map(|image| ImageRow::new(image, host)))))
     };
     let mut outcomes = agents.for_each_agent(fetch_rows).await?;
-    let mut rows = Vec::from_iter(outcomes.results.drain(..).flatten());
+    let is_allowed = outcomes.results.iter().any(Option::is_some);
+    let is_denied = !is_allowed && !outcomes.results.is_empty();
+    let mut rows = Vec::from_iter(outcomes.results.drain(..).flatten().flatten());
     rows.sort_by(|a, b| (&a.name, &a.agent).cmp(&(&b.name, &b.agent)));
-    output::print(agents.global.output, &rows)?;
-    outcomes.check()
+
+    match built {
+        Some(built) if !built.is_empty() && rows.is_empty() => {}
+        Some(built) if !built.is_empty() => {
+            output::print_text(&format!("\n{}", output::table(&rows)))?;
+        }
+        Some(built) if !is_allowed => output::print(format, &built)?,
+        _ => output::print(format, &rows)?,
+    }
+
+    // An agent that has failed would have denied the request too, so the list is complete.
+    if is_denied { Ok(()) } else { outcomes.check() }
+}
+
+/// Returns the built images if the listing has a place for them, and the scheduler answers.
+async fn built_rows(agents: &Agents<'_>) -> Option<Vec<BuiltImageRow>> {
+    if agents.agent_filter.is_some() || agents.global.output == Format::Json {
+        return None;
+    }
+    app::list_built_images(agents.global).await.unwrap_or_else(|failure| {
+        warn(&format!("could not list the built images: {}", failure.without_hint()));
+        None
+    })
 }
 
 async fn remove(agents: &Agents<'_>, image: &str) -> Result<(), Failure> {
@@ -144,7 +205,8 @@ impl Row for ImageRow {
             format!("{} ago", quantity::age(now.saturating_sub(self.last_used) as f64))
         };
         let digest = short_digest(&self.digest).to_owned();
-        vec![self.name.clone(), digest, self.agent.clone(), bytes(self.size_bytes), last_used]
+        let name = app::abbreviate_images(&self.name);
+        vec![name, digest, self.agent.clone(), bytes(self.size_bytes), last_used]
     }
 }
 

@@ -58,6 +58,12 @@ impl Failure {
         failure
     }
 
+    /// Creates the failure of a command that `signal` has stopped, with the exit code that a shell
+    /// would report.
+    pub(crate) fn interrupted(message: String, signal: u8) -> Self {
+        Failure { code: 128 + signal, ..Failure::new(message) }
+    }
+
     fn push_cause(&mut self, error: &dyn Error) {
         let mut next = Some(error);
         while let Some(cause) = next {
@@ -71,6 +77,12 @@ impl Failure {
             }
             next = cause.source();
         }
+    }
+
+    /// Begins the message with the larger step that has failed, such as `could not build web`.
+    pub(crate) fn context(mut self, step: &str) -> Self {
+        self.message = format!("{step}: {}", self.message);
+        self
     }
 
     pub(crate) fn hint(mut self, hint: impl Into<String>) -> Self {

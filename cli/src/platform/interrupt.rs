@@ -1,11 +1,17 @@
 //! Handling of SIGINT, SIGTERM and SIGHUP, and of their counterparts on Windows.
 
+use parking_lot::Mutex;
 #[cfg(unix)]
 use tokio::signal::unix::{Signal, SignalKind, signal};
 #[cfg(windows)]
 use tokio::signal::windows;
+use tokio::task::AbortHandle;
 
 use crate::output::failure::Failure;
+
+/// The task that stands in for the default action of the signals, because Tokio never removes a
+/// handler.
+static DEFAULT_ACTION: Mutex<Option<AbortHandle>> = Mutex::new(None);
 
 /// Listens for the signals that ask a program to stop: SIGINT, SIGTERM and SIGHUP.
 #[cfg(unix)]
@@ -30,6 +36,8 @@ impl Interrupts {
     /// Installs the handlers. The signals then no longer terminate the process.
     #[cfg(unix)]
     pub(crate) fn listen() -> Result<Self, Failure> {
+        suspend_default_action();
+
         let install = |kind| {
             signal(kind).map_err(|error| Failure::from_error("could not handle signals", &error))
         };
@@ -43,12 +51,23 @@ impl Interrupts {
     /// Installs the handlers. The keys then no longer terminate the process.
     #[cfg(windows)]
     pub(crate) fn listen() -> Result<Self, Failure> {
+        suspend_default_action();
+
         let failure = |error| Failure::from_error("could not handle console events", &error);
         Ok(Interrupts {
             interrupt: windows::ctrl_c().map_err(failure)?,
             terminate: windows::ctrl_break().map_err(failure)?,
             hangup: windows::ctrl_close().map_err(failure)?,
         })
+    }
+
+    /// Lets the signals terminate the process again, until the next [`listen`](Self::listen).
+    pub(crate) fn restore_default(mut self) {
+        let exit = async move {
+            let signal = self.next().await;
+            std::process::exit(i32::from(128 + signal));
+        };
+        *DEFAULT_ACTION.lock() = Some(tokio::spawn(exit).abort_handle());
     }
 
     /// Waits for the next signal and returns its number. Cancel-safe.
@@ -58,5 +77,11 @@ impl Interrupts {
             _ = self.terminate.recv() => 15,
             _ = self.hangup.recv() => 1,
         }
+    }
+}
+
+fn suspend_default_action() {
+    if let Some(task) = DEFAULT_ACTION.lock().take() {
+        task.abort();
     }
 }

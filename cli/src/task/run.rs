@@ -8,12 +8,14 @@
 //! - `secrets`: refuses missing secrets
 //! - `batch`: the state of each task (no I/O)
 //! - `demand`: tells the master which task waits
+//! - `offers`: launches the tasks that fit an offer
 //! - `gang`: launches all instances together
 //! - `ending`: exit codes and failure messages (no I/O)
 //! - `summary`: the result of several instances (no I/O)
 //! - `input`: the task's standard input and terminal
 //! - `output`: streaming of the task's output
 //! - `runner`: the event loop that talks to the master
+//! - `sole_task`: the event loop for a task that is a step of another command
 
 mod arguments;
 mod batch;
@@ -25,20 +27,24 @@ mod gang;
 mod health;
 mod input;
 mod network;
+mod offers;
 mod output;
 mod placement;
 mod problems;
 mod runner;
 mod secrets;
+mod sole_task;
 mod summary;
 
 use std::time::Duration;
 
 use mezzo_sdk::v1::framework_info::capability::Type as Capability;
-use mezzo_sdk::{Framework, Scheduler, is_terminal};
+use mezzo_sdk::{CallError, Calls, Framework, Scheduler, is_terminal};
+use tokio::time::timeout;
 
+use crate::app;
 use crate::arguments::Global;
-use crate::output::failure::Failure;
+use crate::output::failure::{Failure, warn};
 use crate::platform;
 use crate::platform::interrupt::Interrupts;
 use crate::task::instances;
@@ -46,7 +52,7 @@ use crate::task::run::batch::Batch;
 use crate::task::run::runner::Runner;
 
 pub(crate) use crate::task::run::arguments::{
-    DEFAULT_CPUS, RunArguments, parse_memory, parse_variable,
+    DEFAULT_CPUS, RunArguments, parse_memory, parse_variable, random_suffix,
 };
 pub(crate) use crate::task::run::container::parse_option as parse_docker_option;
 pub(crate) use crate::task::run::ending::{
@@ -58,6 +64,8 @@ pub(crate) use crate::task::run::network::{
     parse_allowed_role, parse_port as parse_published_port,
 };
 pub(crate) use crate::task::run::output::Output;
+pub(crate) use crate::task::run::placement::field_is;
+pub(crate) use crate::task::run::sole_task::{AgentChoice, SoleTask};
 
 /// Failover timeout: tasks keep running this long after `mezzo run` crashes or loses its
 /// connection.
@@ -67,11 +75,15 @@ const FAILOVER_TIMEOUT: Duration = Duration::from_secs(15);
 /// the tasks.
 const DETACHED_FAILOVER_TIMEOUT: Duration = Duration::from_secs(365 * 24 * 3600);
 
+/// Time to wait for the master to answer the teardown.
+const TEARDOWN_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// Runs the tasks and returns the exit code of `mezzo run`.
 pub(crate) async fn run(global: &Global, mut arguments: RunArguments) -> Result<u8, Failure> {
     if arguments.uri.is_empty() && arguments.uri_executable.is_empty() {
         arguments.container.check_volumes()?;
     }
+    locate_built_image(global, &mut arguments).await?;
     secrets::check(global, &mut arguments).await?;
     let role = arguments.role(global).to_owned();
     arguments.network.prepare(global, &role).await?;
@@ -121,6 +133,29 @@ pub(crate) async fn run(global: &Global, mut arguments: RunArguments) -> Result<
     let scheduler = Scheduler::new(&global.master, framework.clone()).identity(global.identity()?);
     let (calls, events) = scheduler.watch_agent_conditions().start().await?;
     Runner::new(global, &arguments, framework, calls, events, interrupts, batch).run().await
+}
+
+/// Tells the tasks where a built image is. Only its role and its architecture can run that image.
+async fn locate_built_image(global: &Global, arguments: &mut RunArguments) -> Result<(), Failure> {
+    if let Some(name) = &arguments.container.image
+        && let Some(kept) = app::kept_image(global, name).await?
+    {
+        arguments.role.get_or_insert_with(|| kept.image.role().to_owned());
+        arguments.placement.require_architecture(&kept.architecture)?;
+        arguments.container.image = Some(kept.image.to_string());
+        arguments.container.holders = kept.holder_addresses();
+    }
+    Ok(())
+}
+
+/// Removes the framework, which also kills its remaining tasks.
+async fn remove_framework(calls: &Calls) {
+    match timeout(TEARDOWN_TIMEOUT, calls.teardown()).await {
+        Ok(Ok(()) | Err(CallError::Ended { .. })) => {}
+        Ok(Err(_)) | Err(_) => {
+            warn("could not remove the framework; the master will remove it later");
+        }
+    }
 }
 
 /// Rejects ids that an active task already uses, because `mezzo kill` and `mezzo logs` could not

@@ -18,5 +18,7 @@ mod target;
 
 pub(crate) use commands::{AttachArguments, DebugArguments, ExecArguments, attach, debug, exec};
 pub(crate) use console::{Console, TERM, window_size};
+pub(crate) use packer::FileContent;
 pub(crate) use port_forward::{PortForwardArguments, port_forward};
+pub(crate) use streams::CHUNK_BYTES;
 pub(crate) use target::Target;

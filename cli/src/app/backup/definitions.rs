@@ -10,7 +10,11 @@ use std::slice;
 
 use mezzo_apps_compose::UNSTARTED_LABEL;
 use mezzo_apps_model::api::{Apply, Deployment, DeploymentState, PREFIX, Plan};
-use mezzo_apps_model::{App, Delivery, PathId, ProjectMount, VolumeAccess, VolumeKey, VolumeMode};
+use mezzo_apps_model::built::built_image;
+use mezzo_apps_model::{
+    App, Container, Delivery, PathId, ProjectMount, VolumeAccess, VolumeKey, VolumeMode,
+};
+use mezzo_builds::BuiltImage;
 use mezzo_types::SecretName;
 use serde_json::Value;
 
@@ -50,6 +54,7 @@ impl Definitions {
             }
             role.clone_into(&mut app.role);
             pin_images(&mut app);
+            move_built_images(&mut app);
             definitions.apps.push(app);
         }
 
@@ -286,6 +291,28 @@ fn pin_images(app: &mut App) {
     }
 }
 
+/// Gives the built images the app's role, which cannot use the images of the snapshot's role. The
+/// app then waits for a build of its own.
+fn move_built_images(app: &mut App) {
+    let mut names = Vec::new();
+    if let Some(Container { docker, volumes, .. }) = &mut app.container {
+        names.extend(docker.iter_mut().map(|docker| &mut docker.image));
+        names.extend(volumes.iter_mut().flat_map(|volume| &mut volume.image));
+    }
+    let of_pod = app.containers.iter_mut().flat_map(|container| &mut container.image);
+    names.extend(of_pod.map(|image| &mut image.id));
+    let declared = app.mezzo.image_volumes.iter_mut().flat_map(|settings| &mut settings.declared);
+    names.extend(declared.map(|declared| &mut declared.image));
+
+    for name in names {
+        if let Some(image) = built_image(name)
+            && let Ok(moved) = BuiltImage::new(&app.role, image.name(), image.digest())
+        {
+            *name = moved.to_string();
+        }
+    }
+}
+
 /// Returns whether the app has no privileges on its agent's machine.
 fn is_confined(app: &App) -> bool {
     let confines = |app: &App| {
@@ -346,6 +373,25 @@ mod tests {
         let [from, to] = ["/shop", target].map(|id| id.parse::<PathId>().unwrap());
         Definitions::new(serde_json::from_value(stored).unwrap(), &Renaming { from, to }, "team")
             .unwrap()
+    }
+
+    #[test]
+    fn built_images_get_the_role_of_the_restored_app() {
+        let [saved, own] =
+            ["old", "team"].map(|role| format!("mezzo://{role}/web@sha256:{:064}", 1));
+        let stored = json!([{
+            "id": "/shop/web",
+            "container": {
+                "docker": { "image": saved },
+                "volumes": [{ "containerPath": "/etc/site", "image": saved, "mode": "RO" }],
+            },
+            "mezzo": { "imageVolumes": { "declared": { "image": saved, "paths": [] } } },
+        }]);
+
+        let request = request(restored(stored, "/shop").apps);
+
+        assert!(!request.definition.to_string().contains(&saved), "{}", request.definition);
+        assert_eq!(request.saved_images.unwrap()[0].image, own);
     }
 
     #[test]

@@ -99,6 +99,9 @@ pub(super) fn print(translation: &Translation, routing: &Routing) {
     for line in &translation.publication.added_routes {
         note(line);
     }
+    if translation.publication.needs_image_ports {
+        note("the plan lacks the routes to the ports of EXPOSE, which only the builds reveal");
+    }
     if let Some(line) = translation.publication.private_ports_line(routing) {
         note(&line);
     }

@@ -99,9 +99,8 @@ impl TaskFlags {
     pub(in crate::app) fn defaults(&self, id: &PathId, global: &Global) -> Result<Draft, Failure> {
         let has_image = self.container.image.is_some();
         if !has_image && self.command.is_empty() {
-            return Err(
-                Failure::new("nothing to run").hint("pass --image IMAGE, or a command after --")
-            );
+            return Err(Failure::new("nothing to run")
+                .hint("pass --image IMAGE, --build DIR, or a command after --"));
         }
 
         let mut definition = AppDefinition::new(id.clone());
@@ -113,6 +112,15 @@ impl TaskFlags {
         }
 
         Ok(Draft::new(definition))
+    }
+
+    pub(in crate::app) fn image(&self) -> Option<&str> {
+        self.container.image.as_deref()
+    }
+
+    /// Acts as `--image`.
+    pub(in crate::app) fn set_image(&mut self, image: String) {
+        self.container.image = Some(image);
     }
 
     pub(in crate::app) fn write(&self, draft: &mut Draft) -> Result<(), Failure> {

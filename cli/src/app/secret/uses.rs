@@ -20,7 +20,7 @@ const NAMED_APPS_MAX: usize = 10;
 
 /// Returns `None` if the cluster has no app scheduler. A scheduler that is only disconnected still
 /// has apps.
-pub(super) async fn find_scheduler(
+pub(in crate::app) async fn find_scheduler(
     global: &Global,
     master: &Master,
     flag: &SchedulerFlag,

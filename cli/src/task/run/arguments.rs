@@ -76,8 +76,8 @@ pub(crate) struct RunArguments {
     #[arg(long)]
     pub(crate) user: Option<String>,
 
-    /// Role whose resources are used [default: the context's role; else the default role of apps if
-    /// only that role has the task's secrets; else *]
+    /// Role whose resources are used [default: the role of a built image; else the context's role;
+    /// else the default role of apps if only that role has the task's secrets; else *]
     #[arg(long)]
     pub(super) role: Option<String>,
 
@@ -334,7 +334,7 @@ fn name_of_command(program: &str) -> String {
 
 /// Returns five random letters and digits, from an alphabet without look-alike characters. The
 /// randomness comes from `RandomState`, which the standard library seeds differently each time.
-fn random_suffix() -> String {
+pub(crate) fn random_suffix() -> String {
     const LETTERS: &[u8; 32] = b"23456789abcdefghijkmnpqrstuvwxyz";
     let bits = RandomState::new().build_hasher().finish();
     (0..5).map(|n| char::from(LETTERS[(bits >> (5 * n)) as usize & 31])).collect()

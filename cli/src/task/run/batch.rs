@@ -87,9 +87,13 @@ impl Batch {
         v1::TaskId { value: self.entries[index].task.id().to_owned() }
     }
 
-    /// The agent that the task was last launched on.
+    /// Returns the agent that the task was last launched on.
+    pub(crate) fn agent(&self, index: usize) -> Option<&AgentProfile> {
+        self.entries[index].agent.as_deref()
+    }
+
     pub(crate) fn agent_id(&self, index: usize) -> Option<v1::AgentId> {
-        self.entries[index].agent.as_ref().map(|agent| agent.id.to_proto())
+        self.agent(index).map(|agent| agent.id.to_proto())
     }
 
     /// Returns the agent that has the task's sandbox, once that agent has reported on the task.
@@ -231,6 +235,12 @@ impl Batch {
             self.unfinished -= usize::from(transition == Transition::Ended);
         }
         Some((index, transition))
+    }
+
+    /// Replaces the constraints. No task may be active.
+    pub(crate) fn set_constraints(&mut self, constraints: Vec<Constraint>) {
+        self.placement = Placement::new(constraints);
+        self.rejections.clear();
     }
 
     /// Adds these resources to every task.

@@ -18,6 +18,10 @@ pub(crate) struct ContainerArguments {
     #[arg(long)]
     pub(crate) image: Option<String>,
 
+    /// The addresses of the agents that keep the image, if the cluster has built it.
+    #[arg(skip)]
+    pub(super) holders: Vec<String>,
+
     /// Check the registry for a newer version even if the agent already has the image.
     #[arg(long, requires = "image")]
     always_pull: bool,
@@ -65,7 +69,7 @@ impl ContainerArguments {
         let task = self.volume.iter().chain(&self.file).cloned().fold(task, Task::volume);
         let Some(name) = &self.image else { return task };
 
-        let mut image = Image::named(name);
+        let mut image = Image::named(name).holders(self.holders.clone());
         if self.always_pull {
             image = image.always_pull();
         }

@@ -1,5 +1,6 @@
 //! Streams the task's output in a run with a single instance.
 
+use std::io;
 use std::time::Duration;
 
 use mezzo_sdk::{FileRequest, v1};
@@ -16,6 +17,9 @@ use crate::task::follow::{self, CopyError, Source, TaskEnd};
 /// Time to wait for the next output after the task has ended, and for all output if `mezzo run` has
 /// stopped the task.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// Opens this process's stdout or stderr.
+type OpenSink = fn() -> io::Result<platform::Output>;
 
 /// Streams the task's `stdout` and `stderr` from its agent in the background.
 #[derive(Debug)]
@@ -36,10 +40,31 @@ impl Output {
         task_id: v1::TaskId,
         has_run: bool,
     ) -> Self {
+        Output::start_with(global, agent_id, framework_id, task_id, has_run, platform::stdout)
+    }
+
+    /// Like [`start`](Self::start), for a command whose own result needs stdout.
+    pub(crate) fn start_on_stderr(
+        global: Global,
+        agent_id: v1::AgentId,
+        framework_id: v1::FrameworkId,
+        task_id: v1::TaskId,
+    ) -> Self {
+        Output::start_with(global, agent_id, framework_id, task_id, true, platform::stderr)
+    }
+
+    fn start_with(
+        global: Global,
+        agent_id: v1::AgentId,
+        framework_id: v1::FrameworkId,
+        task_id: v1::TaskId,
+        has_run: bool,
+        stdout: OpenSink,
+    ) -> Self {
         let (ended_sender, ended) = watch::channel(false);
         let (gone_sender, reader_gone) = mpsc::channel(2);
         let mut copies = JoinSet::new();
-        for path in ["stdout", "stderr"] {
+        for (path, sink) in [("stdout", stdout), ("stderr", platform::stderr as OpenSink)] {
             let request = FileRequest {
                 framework_id: framework_id.clone(),
                 task_id: task_id.clone(),
@@ -54,7 +79,7 @@ impl Output {
             let gone_sender = gone_sender.clone();
 
             copies.spawn(async move {
-                let copied = copy(&global, &agent_id, request, end).await;
+                let copied = copy(&global, &agent_id, request, sink, end).await;
                 // Output that the agent no longer has is only a warning, so that a script does not
                 // repeat the task.
                 let is_complete = matches!(copied, Ok(()) | Err(CopyError::Missing(_)));
@@ -119,6 +144,7 @@ async fn copy(
     global: &Global,
     agent_id: &v1::AgentId,
     request: FileRequest,
+    sink: OpenSink,
     end: TaskEnd,
 ) -> Result<(), CopyError> {
     let lookup = async {
@@ -128,7 +154,6 @@ async fn copy(
     };
     let (master, agent) =
         end.limit(lookup).await?.map_err(|failure| CopyError::Read(failure.to_string()))?;
-    let sink = if request.path == "stderr" { platform::stderr() } else { platform::stdout() };
-    let sink = sink.map_err(CopyError::Write)?;
+    let sink = sink().map_err(CopyError::Write)?;
     follow::copy(Source { master, agent, request }, sink, end).await
 }

@@ -28,13 +28,18 @@ impl PlacementArguments {
         self.agent.is_some() || !self.constraint.is_empty()
     }
 
+    /// Allows only the agents of an architecture such as `x86_64`.
+    pub(super) fn require_architecture(&mut self, architecture: &str) -> Result<(), Failure> {
+        self.constraint.push(field_is("@arch", architecture)?);
+        Ok(())
+    }
+
     /// Returns the constraints, including a constraint for `--agent`.
     pub(crate) async fn constraints(&self, global: &Global) -> Result<Vec<Constraint>, Failure> {
         let mut constraints = self.constraint.clone();
         if let Some(agent) = &self.agent {
             let id = find::agent_id(&global.connect().await?, agent).await?;
-            let constraint = Constraint::new("@agent", "IS", Some(&id.value));
-            constraints.push(constraint.map_err(|error| Failure::new(error.to_string()))?);
+            constraints.push(field_is("@agent", &id.value)?);
         }
         Ok(constraints)
     }
@@ -73,4 +78,9 @@ impl PlacementArguments {
         }
         Ok(())
     }
+}
+
+/// Returns the constraint that an agent's `field` has exactly this value.
+pub(crate) fn field_is(field: &str, value: &str) -> Result<Constraint, Failure> {
+    Constraint::new(field, "IS", Some(value)).map_err(|error| Failure::new(error.to_string()))
 }

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use mezzo_sdk::v1::{Offer, TaskInfo, TaskState, TaskStatus};
-use mezzo_sdk::{CallError, Calls, Demand, Event, Events, Framework, GangEvent, Gangs};
-use mezzo_toolkit::{OfferPool, Transition};
-use tokio::time::{Instant, sleep_until, timeout};
+use mezzo_sdk::{Calls, Demand, Event, Events, Framework, GangEvent, Gangs};
+use mezzo_toolkit::Transition;
+use tokio::time::{Instant, sleep_until};
 
 use crate::arguments::Global;
 use crate::output::failure::{BROKEN_PIPE, Failure, note, warn};
@@ -15,9 +15,10 @@ use crate::task::run::batch::Batch;
 use crate::task::run::demand::StatedDemand;
 use crate::task::run::ending::{FAILED, exit_code, failure_with_remedy, memory_remedy};
 use crate::task::run::input::Input;
+use crate::task::run::offers::{self, REFUSE_DURATION};
 use crate::task::run::output::Output;
 use crate::task::run::summary::{DetachedTask, Summary};
-use crate::task::run::{RunArguments, gang};
+use crate::task::run::{RunArguments, gang, remove_framework};
 use crate::task::waiting::WaitingTasks;
 
 /// Interval at which kill requests are repeated, because a request can be lost when a master or
@@ -27,18 +28,11 @@ const KILL_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// Interval at which the warning about tasks that fit no offer is repeated.
 const WARNING_INTERVAL: Duration = Duration::from_secs(30);
 
-/// Time to wait for the master to answer the teardown.
-const TEARDOWN_TIMEOUT: Duration = Duration::from_secs(5);
-
 /// Maximum number of task failures that are reported individually.
 const FAILURES_SHOWN: usize = 10;
 
 /// Exit code after `--timeout`, the same as that of timeout(1).
 const TIMED_OUT: u8 = 124;
-
-/// Time for which the master should not offer declined resources again. Used once no task is
-/// waiting. A REVIVE call clears this decline filter.
-const REFUSE_DURATION: Duration = Duration::from_secs(3600);
 
 pub(crate) struct Runner<'r> {
     global: &'r Global,
@@ -106,7 +100,7 @@ impl<'r> Runner<'r> {
         match outcome {
             Ok(RunOutcome::Finished) => {
                 let code = self.report().await?;
-                self.teardown().await;
+                remove_framework(&self.calls).await;
                 Ok(code)
             }
             Ok(RunOutcome::Detached) => self.detach().await,
@@ -114,12 +108,12 @@ impl<'r> Runner<'r> {
                 warn(
                     "exiting without waiting; the master will kill any tasks that are still running",
                 );
-                self.teardown().await;
+                remove_framework(&self.calls).await;
                 Ok(code)
             }
             Err(failure) => {
                 // Removing the framework also kills its tasks.
-                self.teardown().await;
+                remove_framework(&self.calls).await;
                 Err(failure)
             }
         }
@@ -331,46 +325,20 @@ impl<'r> Runner<'r> {
         let _ = self.calls.suppress(Vec::new()).await;
     }
 
-    async fn handle_offers(&mut self, offers: &[Offer]) -> Result<(), Failure> {
-        let was_waiting = self.batch.is_waiting();
-        let mut pools = Vec::from_iter(offers.iter().map(OfferPool::new));
-        let excluded = pools.extract_if(.., |pool| !self.batch.admit(pool));
-        let mut unused = Vec::from_iter(excluded.map(|pool| pool.id().to_proto()));
-        let launched = self.batch.place(&mut pools);
+    async fn handle_offers(&mut self, list: &[Offer]) -> Result<(), Failure> {
+        let waiting_count = self.batch.waiting_count();
+        let received_at = Instant::now();
 
-        // Update the demand first, because the master makes room again as soon as its offer is
-        // used.
-        self.state_demand().await;
-        for (pool, tasks) in pools.into_iter().zip(launched) {
-            if tasks.is_empty() {
-                unused.push(pool.id().to_proto());
-            } else {
-                self.launch(pool, &tasks).await?;
-            }
+        offers::answer(&self.calls, &mut self.batch, &mut self.stated_demand, list).await?;
+        if self.batch.waiting_count() < waiting_count {
+            self.first_launch.get_or_insert(received_at);
         }
 
-        if !unused.is_empty() {
-            let refuse_duration = (!self.batch.is_waiting()).then_some(REFUSE_DURATION);
-            // Ignore the error: if the connection is lost, the master rescinds the offers anyway.
-            let _ = self.calls.decline(unused, refuse_duration).await;
-        }
-
-        if was_waiting && !self.batch.is_waiting() {
+        if waiting_count > 0 && !self.batch.is_waiting() {
             if std::mem::take(&mut self.has_waiting_labels) {
                 self.update_labels(self.framework.clone()).await;
             }
             let _ = self.calls.suppress(Vec::new()).await;
-        }
-        Ok(())
-    }
-
-    async fn launch(&mut self, pool: OfferPool, tasks: &[usize]) -> Result<(), Failure> {
-        self.first_launch.get_or_insert_with(Instant::now);
-        let offers = vec![pool.id().to_proto()];
-        match self.calls.accept(offers, pool.into_operations(), Some(Duration::ZERO)).await {
-            Ok(()) => {}
-            Err(CallError::Disconnected { .. }) => self.batch.mark_launch_unanswered(tasks),
-            Err(error) => return Err(Failure::new(error.to_string())),
         }
         Ok(())
     }
@@ -550,19 +518,9 @@ impl<'r> Runner<'r> {
         }
 
         if self.batch.is_finished() {
-            self.teardown().await;
+            remove_framework(&self.calls).await;
         }
         Ok(code)
-    }
-
-    /// Removes the framework, which also kills its remaining tasks.
-    async fn teardown(&mut self) {
-        match timeout(TEARDOWN_TIMEOUT, self.calls.teardown()).await {
-            Ok(Ok(()) | Err(CallError::Ended { .. })) => {}
-            Ok(Err(_)) | Err(_) => {
-                warn("could not remove the framework; the master will remove it later");
-            }
-        }
     }
 }
 

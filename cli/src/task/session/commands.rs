@@ -7,6 +7,7 @@ use mezzo_sdk::v1::environment::Variable;
 use mezzo_sdk::{SessionInput, SessionOutput, v1};
 
 use super::{Console, TERM, window_size};
+use crate::app;
 use crate::arguments::Global;
 use crate::output::failure::{Failure, note};
 use crate::platform;
@@ -76,9 +77,12 @@ pub(crate) async fn exec(global: &Global, arguments: ExecArguments) -> Result<u8
 }
 
 pub(crate) async fn debug(global: &Global, arguments: DebugArguments) -> Result<u8, Failure> {
+    let kept = app::kept_image(global, &arguments.image).await?;
+    let name = kept.as_ref().map_or(arguments.image, |kept| kept.image.to_string());
     let image = v1::Image {
+        holders: kept.map(|kept| kept.holder_addresses()).unwrap_or_default(),
         r#type: v1::image::Type::Docker as i32,
-        docker: Some(v1::image::Docker { name: arguments.image, ..Default::default() }),
+        docker: Some(v1::image::Docker { name, ..Default::default() }),
         ..Default::default()
     };
     run_command(global, arguments.exec, Some(image)).await

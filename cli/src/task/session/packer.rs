@@ -61,25 +61,36 @@ fn append_tree(
 }
 
 fn append_file(archive: &mut Builder<impl Write>, path: &Path, name: &Path) -> io::Result<()> {
-    let file = File::open(path)?;
-    let before = file.metadata()?;
+    let content = FileContent::open(path)?;
     let mut header = Header::new_gnu();
-    header.set_metadata(&before);
-    let content = Content { file: file.take(before.len()), before };
-    // The header alone completes an empty file.
-    if content.before.len() == 0 {
-        content.check_end()?;
-    }
+    header.set_metadata(content.metadata());
     archive.append_data(&mut header, name, content)
 }
 
 /// The bytes that a header has announced. The last bytes are withheld if the file has changed.
-struct Content {
+pub(crate) struct FileContent {
     file: io::Take<File>,
     before: Metadata,
 }
 
-impl Content {
+impl FileContent {
+    pub(crate) fn open(path: &Path) -> io::Result<FileContent> {
+        let file = File::open(path)?;
+        let before = file.metadata()?;
+        let content = FileContent { file: file.take(before.len()), before };
+
+        // The header alone completes an empty file.
+        if content.before.len() == 0 {
+            content.check_end()?;
+        }
+        Ok(content)
+    }
+
+    /// Returns the state of the file when it was opened.
+    pub(crate) fn metadata(&self) -> &Metadata {
+        &self.before
+    }
+
     fn check_end(&self) -> io::Result<()> {
         let mut file = self.file.get_ref();
         let is_intact = self.file.limit() == 0
@@ -90,7 +101,7 @@ impl Content {
     }
 }
 
-impl Read for Content {
+impl Read for FileContent {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         if self.file.limit() == 0 || buffer.is_empty() {
             return Ok(0);

@@ -8,7 +8,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use crate::output::failure::{Failure, warn};
 
-pub(super) const CHUNK_BYTES: usize = 64 << 10;
+pub(crate) const CHUNK_BYTES: usize = 64 << 10;
 /// Size from which further parts of an error message are ignored. A task can make the message
 /// endless.
 const MESSAGE_BYTES_MAX: usize = 8 << 10;

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use serde_json::Value;
 
+use crate::build;
 use crate::path_name::PathName;
 use crate::report::Report;
 use crate::variables::{Scope, Variables};
@@ -39,6 +40,9 @@ impl Context<'_> {
             for file in items(service, "env_file") {
                 self.rebase(if file.is_object() { file.get_mut("path") } else { Some(file) });
             }
+            if let Some(build) = service.get_mut("build") {
+                self.rebase_build(build);
+            }
         }
 
         for section in ["secrets", "configs"] {
@@ -48,12 +52,18 @@ impl Context<'_> {
         }
     }
 
-    /// Inserts the values of the variables that an included project takes by name. The translation
-    /// knows only the variables of the main project.
-    pub fn insert_named_variables(&self, project: &mut Value) {
+    /// Inserts the values of the variables that an included project takes by name, and the default
+    /// context of its builds. The translation knows only those of the main project.
+    pub fn complete_included(&self, project: &mut Value) {
         for service in entries(project, "services") {
             if let Some(environment) = service.get_mut("environment") {
                 self.complete_environment(environment);
+            }
+            if let Some(Value::Object(build)) = service.get_mut("build") {
+                build.entry("context").or_insert(self.directory.as_str().into());
+                if let Some(arguments) = build.get_mut("args") {
+                    self.complete_environment(arguments);
+                }
             }
         }
 
@@ -91,6 +101,30 @@ impl Context<'_> {
             && source.starts_with('.')
         {
             *mount = format!("{}:{rest}", self.path(source)).into();
+        }
+    }
+
+    fn rebase_build(&self, build: &mut Value) {
+        let Value::Object(fields) = build else { return self.rebase_context(build) };
+        if let Some(context) = fields.get_mut("context") {
+            self.rebase_context(context);
+        }
+
+        for context in entries(build, "additional_contexts") {
+            self.rebase_context(context);
+        }
+        for item in items(build, "additional_contexts") {
+            if let Some((name, context)) = item.as_str().and_then(|text| text.split_once('='))
+                && build::is_path(context)
+            {
+                *item = format!("{name}={}", self.path(context)).into();
+            }
+        }
+    }
+
+    fn rebase_context(&self, context: &mut Value) {
+        if context.as_str().is_some_and(build::is_path) {
+            self.rebase(Some(context));
         }
     }
 

@@ -97,6 +97,22 @@ impl ServiceDefinition {
         }
     }
 
+    /// Replaces the image of the volume at `target`, or else that of the container.
+    pub(crate) fn set_image(&mut self, target: Option<&str>, image: &str) {
+        if let Some(target) = target {
+            let volumes = self.json.pointer_mut("/container/volumes").and_then(Value::as_array_mut);
+            for volume in volumes.into_iter().flatten() {
+                if volume["containerPath"] == target && volume["image"].is_string() {
+                    volume["image"] = image.into();
+                }
+            }
+        } else if let Some(Value::Object(docker)) = self.json.pointer_mut("/container/docker") {
+            docker.insert("image".to_owned(), image.into());
+            // A built image has no tag that could move.
+            docker.shift_remove("forcePullImage");
+        }
+    }
+
     /// Returns the definition without instances, or `None` for a job, which would run.
     pub(crate) fn unstarted(&self) -> Option<ServiceDefinition> {
         if !self.json["mezzo"]["job"].is_null() {

@@ -2,7 +2,7 @@
 //! about Compose.
 //!
 //! ```text
-//!  text ──yaml_documents──▶ documents ──translate──▶ definitions, secrets, messages
+//!  text ──yaml_documents──▶ documents ──translate──▶ definitions, builds, secrets, messages
 //! ```
 //!
 //! | Module | Purpose |
@@ -15,6 +15,8 @@
 //! | `node`, `report` | Typed access to the document. An error is recorded with its path, and reading continues |
 //! | `project`, `network`, `volume`, `content` | The top-level keys |
 //! | `service` | One definition for each service |
+//! | `build`, `service_images` | The key `build`, and the choice between a build and a registry's image |
+//! | `planned_image` | An image that must be built before the definitions are complete |
 //! | `definition` | A definition together with the unchecked settings of `x-mezzo` |
 //! | `origins` | The keys from which its fields come, for the scheduler's errors |
 //! | `local` | Files and directories of the user's machine |
@@ -27,6 +29,7 @@
 //! A key that no module reads is reported as unknown, so no setting can be ignored by accident.
 //! `docs/decisions/0004-compose-reader.md` explains why no existing crate reads the format.
 
+mod build;
 mod content;
 mod context;
 mod data_paths;
@@ -46,11 +49,13 @@ mod node;
 mod origins;
 mod path_name;
 mod path_volume;
+mod planned_image;
 mod project;
 mod report;
 mod route_request;
 mod routing;
 mod service;
+mod service_images;
 mod stored;
 #[cfg(test)]
 mod tests;
@@ -63,9 +68,11 @@ pub use default_files::DefaultFiles;
 pub use definition::{ServiceDefinition, UNSTARTED_LABEL};
 pub use loader::is_remote;
 pub use path_volume::Import;
+pub use planned_image::{ImageEntry, ImageSource, PlannedImage};
 pub use project::{Options, is_compose, translate};
 pub use report::{Message, Messages};
 pub use route_request::{RouteRequest, RouteRequestError};
 pub use routing::{Publication, Routing};
+pub use service_images::RegistryImage;
 pub use translation::Translation;
 pub use yaml::{YamlError, yaml_documents};

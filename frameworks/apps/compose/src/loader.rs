@@ -111,7 +111,7 @@ impl<'a> Loader<'a> {
         let mut project = self.load(documents, &context)?;
         self.chain.pop();
 
-        context.insert_named_variables(&mut project);
+        context.complete_included(&mut project);
         Some(project)
     }
 

@@ -1,4 +1,4 @@
-//! Reads files and small directories of the user's machine.
+//! Reads files and directories of the user's machine.
 
 use std::fs::{self, File, Metadata};
 use std::io::{self, Read};
@@ -18,8 +18,10 @@ pub(crate) enum LocalError {
     NotText(PathBuf),
     #[error("{path} is larger than {} KiB", bytes_max >> 10)]
     TooLarge { path: PathBuf, bytes_max: usize },
-    #[error("{0} has more than {FILES_MAX} entries")]
-    TooManyEntries(PathBuf),
+    #[error("{path} has more than {entries_max} entries")]
+    TooManyEntries { path: PathBuf, entries_max: usize },
+    #[error("{0} begins with .wh., which marks a deleted file in an image; rename it")]
+    Whiteout(PathBuf),
     #[error("the link {0} leads out of the mounted directory")]
     ForeignLink(PathBuf),
     #[error("{0} has changed between file and directory since it got its volume; use another path")]
@@ -36,6 +38,22 @@ pub(crate) struct Tree {
     pub directories: Vec<String>,
 }
 
+/// A file or directory in a copied path.
+pub(crate) struct Entry {
+    pub source: PathBuf,
+    /// The path in the container.
+    pub target: String,
+    /// Number of entries of a directory; `None` for a file.
+    pub children: Option<usize>,
+}
+
+impl LocalError {
+    /// Returns whether the files are valid, but do not fit into a definition.
+    pub fn is_about_size(&self) -> bool {
+        matches!(self, LocalError::TooLarge { .. } | LocalError::TooManyEntries { .. })
+    }
+}
+
 impl Tree {
     /// Reads the file or directory `source`, which the container gets at `target`. Skips the
     /// targets that other mounts cover. A missing path is an empty directory.
@@ -44,47 +62,17 @@ impl Tree {
         target: &str,
         is_covered: impl Fn(&str) -> bool,
     ) -> Result<Tree, LocalError> {
-        let root = match source.canonicalize() {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                return Ok(Tree { files: Vec::new(), directories: vec![target.to_owned()] });
-            }
-            root => root.map_err(unreadable(source))?,
-        };
-
         let mut tree = Tree::default();
-        let mut pending = vec![(source.to_owned(), target.to_owned())];
-        let mut count = 0;
-        while let Some((path, target)) = pending.pop() {
-            if is_covered(&target) {
-                continue;
-            }
-
-            // A link in a cloned repository must not upload the user's private files.
-            if !path.canonicalize().map_err(unreadable(&path))?.starts_with(&root) {
-                return Err(LocalError::ForeignLink(path));
-            }
-
-            if !path.is_dir() {
-                let file = config_file(&path, target)?;
-                tree.files.push((path, file));
-                continue;
-            }
-
-            let names = list(&path)?;
-            count += names.len();
-            if count > FILES_MAX {
-                return Err(LocalError::TooManyEntries(source.to_owned()));
-            }
-
-            pending.extend(
-                names.iter().rev().map(|name| (path.join(name), format!("{target}/{name}"))),
-            );
-            if names.is_empty() || path == source {
-                tree.directories.push(target);
+        for entry in walk(source, target, is_covered, FILES_MAX)? {
+            if entry.children.is_none() {
+                let file = config_file(&entry.source, entry.target)?;
+                tree.files.push((entry.source, file));
+            } else if entry.children == Some(0) || entry.source == source {
+                tree.directories.push(entry.target);
             }
         }
 
-        if tree.files.iter().map(|(_, file)| file.content.len()).sum::<usize>() > FILES_BYTES_MAX {
+        if tree.bytes() > FILES_BYTES_MAX {
             return Err(LocalError::TooLarge {
                 path: source.to_owned(),
                 bytes_max: FILES_BYTES_MAX,
@@ -92,12 +80,65 @@ impl Tree {
         }
         Ok(tree)
     }
+
+    /// Returns the size of the files in a definition.
+    pub fn bytes(&self) -> usize {
+        self.files.iter().map(|(_, file)| file.content.len()).sum()
+    }
 }
 
-/// Returns the sorted names in a directory, and stops after the first name beyond the limit.
-fn list(directory: &Path) -> Result<Vec<String>, LocalError> {
+/// Lists `source` and at most `entries_max` entries below it, each directory before its entries.
+/// The other arguments are those of [`Tree::read`].
+pub(crate) fn walk(
+    source: &Path,
+    target: &str,
+    is_covered: impl Fn(&str) -> bool,
+    entries_max: usize,
+) -> Result<Vec<Entry>, LocalError> {
+    let root = match source.canonicalize() {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            let source = source.to_owned();
+            return Ok(vec![Entry { source, target: target.to_owned(), children: Some(0) }]);
+        }
+        root => root.map_err(unreadable(source))?,
+    };
+
+    let mut entries = Vec::new();
+    let mut pending = vec![(source.to_owned(), target.to_owned())];
+    let mut count = 0;
+    while let Some((path, target)) = pending.pop() {
+        if is_covered(&target) {
+            continue;
+        }
+
+        // A link in a cloned repository must not upload the user's private files.
+        if path.is_symlink() && !path.canonicalize().map_err(unreadable(&path))?.starts_with(&root)
+        {
+            return Err(LocalError::ForeignLink(path));
+        }
+
+        if !path.is_dir() {
+            entries.push(Entry { source: path, target, children: None });
+            continue;
+        }
+
+        let names = list(&path, entries_max)?;
+        count += names.len();
+        if count > entries_max {
+            return Err(LocalError::TooManyEntries { path: source.to_owned(), entries_max });
+        }
+
+        pending
+            .extend(names.iter().rev().map(|name| (path.join(name), format!("{target}/{name}"))));
+        entries.push(Entry { source: path, target, children: Some(names.len()) });
+    }
+    Ok(entries)
+}
+
+/// Returns the sorted names in a directory, and stops after the first name beyond `names_max`.
+fn list(directory: &Path, names_max: usize) -> Result<Vec<String>, LocalError> {
     let mut names = Vec::new();
-    for entry in fs::read_dir(directory).map_err(unreadable(directory))?.take(FILES_MAX + 1) {
+    for entry in fs::read_dir(directory).map_err(unreadable(directory))?.take(names_max + 1) {
         let entry = entry.map_err(unreadable(directory))?;
         names.push(entry.file_name().into_string().map_err(|_| LocalError::NotText(entry.path()))?);
     }
@@ -109,14 +150,28 @@ fn list(directory: &Path) -> Result<Vec<String>, LocalError> {
 /// was cloned.
 pub(crate) fn config_file(path: &Path, target: String) -> Result<ConfigFile, LocalError> {
     let mut file = ConfigFile::new(target, read(path)?);
-    let is_executable = match mode(&path.metadata().map_err(unreadable(path))?) {
-        Some(mode) => mode & 0o100 != 0,
-        None => file.content.starts_with("#!"),
-    };
-    if is_executable {
+    if is_executable(path)? {
         file.mode = "0555".parse().ok();
     }
     Ok(file)
+}
+
+/// Fails unless `path` is a regular file. On a system without modes, scripts are executable.
+pub(crate) fn is_executable(path: &Path) -> Result<bool, LocalError> {
+    if let Some(mode) = mode(&regular_file(path)?) {
+        return Ok(mode & 0o100 != 0);
+    }
+
+    let mut start = Vec::new();
+    let file = File::open(path).map_err(unreadable(path))?;
+    file.take(2).read_to_end(&mut start).map_err(unreadable(path))?;
+    Ok(start == b"#!")
+}
+
+/// Refuses other kinds of files, because opening a named pipe would block.
+fn regular_file(path: &Path) -> Result<Metadata, LocalError> {
+    let metadata = path.metadata().map_err(unreadable(path))?;
+    if metadata.is_file() { Ok(metadata) } else { Err(LocalError::NotAFile(path.to_owned())) }
 }
 
 /// Returns whether only the file's owner has permissions. Other systems than Unix have no modes.
@@ -146,10 +201,7 @@ pub(crate) fn resolve(text: &str, directory: &Path, variables: &Variables) -> Pa
 }
 
 pub(crate) fn read(path: &Path) -> Result<Vec<u8>, LocalError> {
-    // Opening a named pipe would block.
-    if !path.metadata().map_err(unreadable(path))?.is_file() {
-        return Err(LocalError::NotAFile(path.to_owned()));
-    }
+    regular_file(path)?;
 
     let mut content = Vec::new();
     let file = File::open(path).map_err(unreadable(path))?;

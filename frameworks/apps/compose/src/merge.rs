@@ -45,9 +45,8 @@ fn replaces(base: &Value, later: &Value, path: &[&str]) -> bool {
         ["command" | "entrypoint"]
         | ["healthcheck", "test"]
         | ["environment" | "labels" | "ulimits", _]
-        | ["deploy", "labels", _] => true,
-        // No image is built, so only the presence of the key matters.
-        ["build"] => !later.is_null(),
+        | ["deploy", "labels", _]
+        | ["build", "args" | "labels" | "ulimits", _] => true,
         // The options of one driver mean nothing to another driver.
         ["logging"] => {
             base["driver"].as_str().zip(later["driver"].as_str()).is_some_and(|(a, b)| a != b)
@@ -63,15 +62,22 @@ pub(crate) fn normalize(value: &mut Value, path: &[&str], report: &Report) {
         (
             ["services", _, "environment" | "labels" | "annotations" | "sysctls"]
             | ["services", _, "deploy", "labels"]
+            | ["services", _, "build", "args" | "labels" | "additional_contexts" | "ssh"]
             | ["networks" | "volumes", _, "labels"],
             Value::Array(_),
         ) => Value::from_iter(node.pairs()),
+        (["services", _, "build"], Value::String(context)) => {
+            Value::from_iter([("context", context.as_str())])
+        }
         (["services", _, "networks"], Value::Array(_)) => with_settings(&node, &Value::Null),
         (["services", _, "depends_on"], Value::Array(_)) => {
             let defaults = [("condition", "service_started"), ("required", "true")];
             with_settings(&node, &Value::from_iter(defaults))
         }
-        (["services", _, "extra_hosts"], Value::Object(_)) => host_list(&node),
+        (
+            ["services", _, "extra_hosts"] | ["services", _, "build", "extra_hosts"],
+            Value::Object(_),
+        ) => host_list(&node),
         (["services", _, "dns" | "dns_search" | "env_file" | "tmpfs"], Value::String(_)) => {
             Value::from_iter(node.texts())
         }
@@ -140,6 +146,16 @@ mod tests {
             "x-mezzo: {routes: [a], disk: 5}",
             "x-mezzo: {routes: [a, b]}",
             "x-mezzo: {routes: [a, b], disk: 5}",
+        );
+    }
+
+    #[test]
+    fn merges_builds_in_both_notations() {
+        assert_merges("build: a", "build: {target: b}", "build: {context: a, target: b}");
+        assert_merges(
+            "build: {context: a, args: [A=1, B=2], secrets: [a]}",
+            "build: {args: {B: , C: 3}, secrets: [{source: b, target: a}]}",
+            "build: {context: a, args: {A: '1', B: , C: 3}, secrets: [{source: b, target: a}]}",
         );
     }
 

@@ -17,7 +17,7 @@ const KEYS: [(&str, &[&str]); 16] = [
     ("/secrets", &["secrets", "configs"]),
     ("/container/portMappings", &["ports"]),
     ("/container/volumes", &["volumes", "volumes_from"]),
-    ("/container/docker/image", &["image"]),
+    ("/container/docker/image", &["image", "build"]),
     ("/container/docker/parameters(privileged)", &["privileged"]),
     ("/container/docker/parameters(pid)", &["pid"]),
     ("/container/docker/parameters(ipc)", &["ipc"]),

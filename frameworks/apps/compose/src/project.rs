@@ -1,7 +1,7 @@
 //! The file as a whole: its variables, its name, and the services of the active profiles.
 
-use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
 
 use mezzo_apps_model::{App, PathId, Timestamp, api};
 use mezzo_proto::v1::AllowedHostPath;
@@ -21,7 +21,7 @@ use crate::path_name::PathName;
 use crate::report::{EXTENSION, Report};
 use crate::variables::{Scope, Variables};
 use crate::volume::NamedVolume;
-use crate::{Messages, Routing, Translation, env_file, service};
+use crate::{Messages, Routing, Translation, env_file, service, service_images};
 
 const PROJECT_VARIABLE: &str = "COMPOSE_PROJECT_NAME";
 
@@ -73,6 +73,12 @@ pub struct Options {
     pub send: Vec<String>,
     /// The mounted paths whose local files are not sent.
     pub empty: Vec<String>,
+    /// True to build each service that has a `build`, even if a registry has its `image`.
+    pub build: bool,
+    /// The [`registry_images`](Translation::registry_images) that their registries lack.
+    pub missing_images: BTreeSet<String>,
+    /// The services that `--pull` names; `None` without that flag.
+    pub pull: Option<BTreeSet<String>>,
     pub now: Timestamp,
 }
 
@@ -170,6 +176,9 @@ fn translate_services(project: &Project<'_>, services: &Node<'_>) -> Translation
         }
     }
 
+    service_images::plan(project, &mut translation);
+    translation.mark_unbuilt_images();
+
     if project.services.is_empty() {
         services.error("has no active service; add a service, or pass --profile");
     }
@@ -235,15 +244,19 @@ impl Project<'_> {
     /// Lists the files of `tree` in `output`, and warns about those that look like secrets.
     pub fn record_uploads(&self, tree: &Tree, origin: &Node<'_>, output: &mut Translation) {
         for (source, file) in &tree.files {
-            let mut secrets = self.secrets.values().filter_map(|secret| secret.file.as_ref());
-            if file.content.contains("PRIVATE KEY-----")
-                || source.ends_with(".env")
-                || secrets.any(|secret| self.local_path(secret) == *source)
-            {
-                origin
-                    .warn(format!("{} looks confidential; pass it in `secrets`", source.display()));
-            }
+            self.warn_if_confidential(source, &file.content, origin);
             output.uploads.insert(source.clone());
+        }
+    }
+
+    /// Warns if the copied file `source` looks like a secret.
+    pub fn warn_if_confidential(&self, source: &Path, content: &str, origin: &Node<'_>) {
+        let mut secrets = self.secrets.values().filter_map(|secret| secret.file.as_ref());
+        if content.contains("PRIVATE KEY-----")
+            || source.ends_with(".env")
+            || secrets.any(|secret| self.local_path(secret) == source)
+        {
+            origin.warn(format!("{} looks confidential; pass it in `secrets`", source.display()));
         }
     }
 }

@@ -12,9 +12,11 @@
 //! | `health` | `healthcheck` |
 //! | `volumes`, `paths`, `volumes_from` | `volumes` and `volumes_from` |
 //! | `secrets` | `secrets` and `configs` |
+//! | `copies` | No key: the place of the local files of `volumes` and `configs` |
 //! | `extension` | `x-mezzo` |
 //! | `unsupported` | The keys that have no equivalent |
 
+mod copies;
 mod extension;
 mod health;
 mod lifecycle;
@@ -38,8 +40,10 @@ use std::collections::BTreeSet;
 use mezzo_apps_model::{AppDefinition, ConfigFile, Network, Patch, PathId, Volume};
 use serde_json::Value;
 
+use self::copies::LocalCopy;
 use crate::Translation;
 use crate::data_paths::DataPaths;
+use crate::local::Tree;
 use crate::node::Node;
 use crate::origins::Origins;
 use crate::project::Project;
@@ -56,6 +60,8 @@ struct Service<'a> {
     /// True if an instance has a port or data that its replacement cannot use at the same time. The
     /// scheduler itself decides on the volumes of the project.
     is_exclusive: bool,
+    /// The copies whose files are in the definition so far.
+    copies: Vec<(LocalCopy, Tree)>,
 }
 
 /// Adds the definition of a service, its secrets and its local files to `output`.
@@ -73,8 +79,16 @@ pub(crate) fn translate<'a>(
     definition.mezzo.aliases = Some(BTreeSet::new());
     definition.port_definitions = Patch::Set(Vec::new());
     definition.container.port_mappings = Some(Vec::new());
-    let mut service =
-        Service { project, data, name, node, definition, output, is_exclusive: false };
+    let mut service = Service {
+        project,
+        data,
+        name,
+        node,
+        definition,
+        output,
+        is_exclusive: false,
+        copies: Vec::new(),
+    };
 
     // The project has already selected the service.
     node.get("profiles");
@@ -92,6 +106,7 @@ pub(crate) fn translate<'a>(
         health::write,
         volumes::write,
         secrets::write,
+        copies::fit,
         updates::write,
     ];
     for write in parts {

@@ -1,7 +1,9 @@
 //! The meaning of translations, and their messages. The suite `compose` compares the notations with
 //! Docker Compose.
 
+mod builds;
 mod container;
+mod copies;
 mod lifecycle;
 mod messages;
 mod names;
@@ -223,14 +225,13 @@ fn orphans_exclude_inactive_services_and_other_apps() {
 fn refuses_directories_that_cannot_be_copied() {
     let project = tempfile::tempdir().unwrap();
     let path = |name: &str| project.path().join(name);
-    for name in ["leak", "loop", "large"] {
+    for name in ["leak", "loop"] {
         fs::create_dir(path(name)).unwrap();
     }
-    fs::write(path("large/file"), vec![0; 1 << 20]).unwrap();
     std::os::unix::fs::symlink("/etc/passwd", path("leak/link")).unwrap();
     std::os::unix::fs::symlink(".", path("loop/link")).unwrap();
 
-    for (name, reason) in [("leak", "leads out"), ("loop", "links"), ("large", "into the image")] {
+    for (name, reason) in [("leak", "leads out"), ("loop", "links")] {
         let text = format!("services: {{a: {{image: a, volumes: ['./{name}:/a:ro']}}}}");
         let errors = read_in(project.path(), &text).messages.errors;
         assert!(errors.first().unwrap().text.contains(reason), "{errors:?}");

@@ -3,10 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-use mezzo_apps_model::{Detail, PathId};
+use mezzo_apps_model::{Detail, PathId, unbuilt_image};
 
 use crate::origins::Origins;
-use crate::{Import, Message, Messages, Publication, ServiceDefinition};
+use crate::planned_image::ImageUse;
+use crate::{
+    ImageSource, Import, Message, Messages, PlannedImage, Publication, RegistryImage,
+    ServiceDefinition,
+};
 
 /// The apps and jobs of a Compose file. If it has errors, they lack the invalid settings, and serve
 /// only to find more errors.
@@ -15,9 +19,13 @@ pub struct Translation {
     pub group: PathId,
     /// A definition for each service of the active profiles.
     pub definitions: Vec<ServiceDefinition>,
+    /// The images to build before the deployment.
+    pub images: Vec<PlannedImage>,
+    /// The images that services could build, but take from a registry.
+    pub registry_images: Vec<RegistryImage>,
     /// The values to store before the deployment, by the names that the definitions use.
     pub secrets: BTreeMap<String, Vec<u8>>,
-    /// The local files whose content leaves the machine.
+    /// The local files whose content leaves the machine, apart from those of `images`.
     pub uploads: BTreeSet<PathBuf>,
     /// The Compose files that `include` and `extends` name, once for each reference.
     pub referenced_files: Vec<PathBuf>,
@@ -49,6 +57,32 @@ impl Translation {
     pub fn pin_secret(&mut self, id: &PathId, name: &str, version: u64) {
         if let Some(definition) = self.definitions.iter_mut().find(|other| other.id == *id) {
             definition.pin_secret(name, version);
+        }
+    }
+
+    /// Writes `name`, which is the result of building `image`, into the definition of `service`.
+    pub fn use_image(&mut self, image: &PlannedImage, service: &PathId, name: &str) {
+        for definition in self.definitions.iter_mut().filter(|other| other.id == *service) {
+            for place in image.uses.iter().filter(|place| place.service == *service) {
+                definition.set_image(place.volume.as_deref(), name);
+            }
+        }
+    }
+
+    /// Records that `place` needs an image of `source`. Equal sources share one image.
+    pub(crate) fn add_image(&mut self, source: ImageSource, place: ImageUse) {
+        match self.images.iter_mut().find(|image| image.source.has_content_of(&source)) {
+            Some(image) => image.uses.push(place),
+            None => self.images.push(PlannedImage { source, uses: vec![place] }),
+        }
+    }
+
+    /// Names the unbuilt images in all definitions that use them.
+    pub(crate) fn mark_unbuilt_images(&mut self) {
+        for image in self.images.clone() {
+            for service in image.services() {
+                self.use_image(&image, service, &unbuilt_image(image.name()));
+            }
         }
     }
 

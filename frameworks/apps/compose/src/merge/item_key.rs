@@ -15,7 +15,9 @@ pub(super) fn of(item: &Value, path: &[&str]) -> String {
     let key = match path {
         ["services", _, "volumes"] => Mount::read(&node).map(|mount| mount.target),
         ["services", _, "ports"] => port(&node),
-        ["services", _, "secrets"] => file_target(&node, "/run/secrets"),
+        ["services", _, "secrets"] | ["services", _, "build", "secrets"] => {
+            file_target(&node, "/run/secrets")
+        }
         ["services", _, "configs"] => file_target(&node, ""),
         ["services", _, "devices"] => device_target(&node),
         ["services", _, "tmpfs"] => node.text().and_then(|text| field(&text, 0)),

@@ -4,10 +4,10 @@ use std::path::Path;
 
 use mezzo_apps_model::{ProjectMount, Volume};
 
+use super::copies::{self, LocalCopy};
 use super::{Service, volumes};
 use crate::data_paths::Storage;
 use crate::host_path;
-use crate::local::{LocalError, Tree};
 use crate::mount::{Mount, Source};
 use crate::path_name::PathName;
 
@@ -65,38 +65,39 @@ fn copy(service: &mut Service<'_>, mount: &Mount<'_>, path: &PathName, all: &[Mo
     let origin = &mount.origin;
     project.refuse_missing_file(path, origin);
 
-    let source = project.local_path(path.as_str());
-    let as_data = format!("if the service writes to the file, pass `--send {path}` once");
-    let tree = match Tree::read(&source, &mount.target, |target| is_covered(target, mount, all)) {
-        Ok(tree) => tree,
-        Err(error @ (LocalError::TooLarge { .. } | LocalError::TooManyEntries(_))) => {
-            let other = if mount.is_read_only { "import it into a named volume" } else { &as_data };
-            return origin.error(format!("{error}; put it into the image, or {other}"));
-        }
-        Err(error @ LocalError::ForeignLink(_)) => {
-            return origin.error(format!("{error}; mount its target separately"));
-        }
-        Err(error) => return origin.error(error),
+    let copy = LocalCopy {
+        source: project.local_path(path.as_str()),
+        target: mount.target.clone(),
+        covered: inner_targets(mount, all).map(str::to_owned).collect(),
+        mode: None,
+        origin: origin.path.clone(),
     };
 
-    // Most files omit `:ro` for their configuration, but a binary file may be a database.
-    if !mount.is_read_only && tree.files.iter().any(|(_, file)| file.base64) {
-        origin.warn(format!("{path} becomes a read-only copy; add :ro, or {as_data}"));
-    }
-    project.record_uploads(&tree, origin, service.output);
-
-    // Like a bind mount, a directory hides the image's files.
-    for directory in tree.directories {
-        service.parameter("tmpfs", format!("{directory}:ro,mode=755"), origin);
-    }
-    for (_, file) in tree.files {
-        service.add_file(file);
+    // Most files omit `:ro` for their configuration, but a large or binary file may be a database.
+    let remedy =
+        format!("add :ro, or if the service writes to the file, pass `--send {path}` once");
+    match copy.read() {
+        Ok(tree) => {
+            if !mount.is_read_only && tree.files.iter().any(|(_, file)| file.base64) {
+                origin.warn(format!("{path} becomes a read-only copy; {remedy}"));
+            }
+            project.record_uploads(&tree, origin, service.output);
+            copy.embed(service, tree);
+        }
+        Err(error) if !error.is_about_size() => copies::report(origin, &error),
+        Err(_) if mount.is_read_only => copy.mount_as_image(service),
+        Err(error) => origin.error(format!("{error}; {remedy}")),
     }
 }
 
 /// Returns whether another mount hides `target`, which is a path within `mount`.
 fn is_covered(target: &str, mount: &Mount<'_>, all: &[Mount<'_>]) -> bool {
-    all.iter().any(|other| {
-        other.target.len() > mount.target.len() && Path::new(target).starts_with(&other.target)
-    })
+    inner_targets(mount, all).any(|inner| Path::new(target).starts_with(inner))
+}
+
+/// Returns the targets of the mounts that lie within `mount`.
+fn inner_targets<'a>(mount: &'a Mount<'_>, all: &'a [Mount<'_>]) -> impl Iterator<Item = &'a str> {
+    let others =
+        all.iter().map(|other| other.target.as_str()).filter(|other| *other != mount.target);
+    others.filter(|other| Path::new(other).starts_with(&mount.target))
 }

@@ -39,30 +39,21 @@ pub(super) fn write(service: &mut Service<'_>) {
     labels(service);
 }
 
+/// Writes the registry's image. `service_images` later replaces it for a service that gets a build.
 fn image(service: &mut Service<'_>) {
     let node = service.node;
     let image = node.get("image").text().filter(|name| !name.is_empty());
-    let build = node.get("build");
-    match (&image, build.value.is_null()) {
-        // Docker also prefers the registry's image to a build.
-        (Some(_), _) => {}
-        (None, false) => build.error(
-            "needs `image`, because agents pull from a registry; add it, and run `docker \
-             compose build --push`",
-        ),
-        (None, true) => node.get("image").error("is missing"),
+    let has_build = !node.get("build").value.is_null();
+    if image.is_none() && !has_build {
+        node.get("image").error("is missing; name an image, or add `build`");
     }
 
     // With a placeholder, the scheduler can check the other settings.
     let docker = &mut service.definition.container.docker;
     docker.image = Some(image.unwrap_or_else(|| "missing".to_owned()));
     match node.get("pull_policy").text().as_deref() {
-        None | Some("missing" | "if_not_present") => {}
+        None | Some("missing" | "if_not_present" | "build" | "never") => {}
         Some("always") => docker.force_pull_image = Some(true),
-        Some("build" | "never") => node.ignore(
-            &["pull_policy"],
-            "agents pull each image from its registry; run `docker compose build --push` first",
-        ),
         Some(_) => node.ignore(&["pull_policy"], "only `apply --pull` takes a newer image"),
     }
 }

@@ -1,13 +1,15 @@
 //! A service's `secrets` and `configs`.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 
 use mezzo_apps_model::{ConfigFile, FileMode, FileOwner, Volume};
 use mezzo_types::{FileRequest, SECRET_BYTES_MAX, SecretName};
 
 use super::Service;
+use super::copies::LocalCopy;
 use crate::content::{Content, Source};
-use crate::local;
+use crate::local::{self, Tree};
 use crate::node::Node;
 
 /// An item of `secrets` or `configs`.
@@ -124,25 +126,49 @@ fn mount_secret(service: &mut Service<'_>, key: &str, name: &str, reference: &Re
 
 fn mount_config(service: &mut Service<'_>, reference: &Reference<'_>) {
     let Reference { key, content, target, mode, .. } = reference;
-    let file = match content.source(key, service.project) {
-        None => return,
+    match content.source(key, service.project) {
+        None => {}
         // Only the store of secrets holds content outside a definition.
         Some(Source::External(name)) => {
             mount_secret(service, &format!("config:{key}"), &name, reference);
-            return;
         }
-        Some(Source::Text(text)) => Ok(ConfigFile::new(target.clone(), text.into_bytes())),
-        Some(Source::File(path)) => {
-            service.output.uploads.insert(path.clone());
-            local::config_file(&path, target.clone())
+        Some(Source::Text(text)) => {
+            let file = ConfigFile::new(target.clone(), text.into_bytes());
+            service.add_file(ConfigFile { mode: *mode, ..file });
+            reference.record_owner(service);
         }
+        Some(Source::File(path)) => copy_config(service, reference, path),
+    }
+}
+
+fn copy_config(service: &mut Service<'_>, reference: &Reference<'_>, source: PathBuf) {
+    let Reference { content, target, mode, owner, .. } = reference;
+    let file = local::config_file(&source, target.clone());
+    let copy = LocalCopy {
+        source: source.clone(),
+        target: target.clone(),
+        covered: Vec::new(),
+        mode: mode.map(FileMode::bits),
+        origin: content.node.path.clone(),
     };
+    // A file of an image belongs to root, so the service can read it only if all users can.
+    let suits_image = owner.is_none() && copy.mode.is_none_or(|bits| bits & 0o004 != 0);
 
     match file {
         Ok(file) => {
-            service.add_file(ConfigFile { mode: mode.or(file.mode), ..file });
-            reference.record_owner(service);
+            let file = ConfigFile { mode: mode.or(file.mode), ..file };
+            service.output.uploads.insert(source.clone());
+            if suits_image {
+                copy.embed(service, Tree { files: vec![(source, file)], directories: Vec::new() });
+            } else {
+                service.add_file(file);
+                reference.record_owner(service);
+            }
         }
-        Err(error) => content.node.error(error),
+        Err(error) if !error.is_about_size() => content.node.error(error),
+        Err(_) if suits_image => copy.mount_as_image(service),
+        Err(error) => content.node.error(format!(
+            "{error}, so all users must be able to read it; remove its `uid`, `gid` and `mode`"
+        )),
     }
 }

@@ -3,8 +3,7 @@
 use std::collections::BTreeSet;
 
 use mezzo_apps_model::{
-    ExternalVolume, FILES_BYTES_MAX, FILES_MAX, ImageVolumes, PathId, ProjectMount,
-    UnreachableStrategy, Volume, VolumeMode,
+    ExternalVolume, ImageVolumes, PathId, ProjectMount, UnreachableStrategy, Volume, VolumeMode,
 };
 use serde_json::Value;
 
@@ -56,7 +55,6 @@ pub(super) fn write(service: &mut Service<'_>) {
 
     service.definition.mezzo.image_volumes =
         Some(ImageVolumes { temporary, ..ImageVolumes::default() });
-    check_total_size(service);
 }
 
 /// Most services use the socket only for optional features. A proxy finds its routes through it.
@@ -81,24 +79,6 @@ fn time_zone(service: &mut Service<'_>, mount: &Mount<'_>, path: &str) {
         service.add_volume(Volume::host(&mount.target, path, VolumeMode::Ro));
     } else {
         mount.origin.warn("is not mounted until all agents are upgraded; set the variable TZ");
-    }
-}
-
-/// Refuses directories that fit into a release only one at a time, and names one that can stay out.
-fn check_total_size(service: &Service<'_>) {
-    let mezzo = &service.definition.mezzo;
-    let mounts = mezzo.volumes.iter().flatten();
-    let Some(sent) = mounts.clone().find(|mount| !mount.files().is_empty()) else { return };
-
-    let files = mounts.flat_map(ProjectMount::files).chain(mezzo.files.iter().flatten());
-    let sizes = Vec::from_iter(files.map(|file| file.content.len()));
-    if sizes.len() > FILES_MAX || sizes.iter().sum::<usize>() > FILES_BYTES_MAX {
-        service.node.peek("volumes").error(format!(
-            "a release holds at most {FILES_MAX} local files with {} KiB for each service; pass \
-             `--empty {}`, and fill that volume with `mezzo app volumes import`",
-            FILES_BYTES_MAX >> 10,
-            sent.name
-        ));
     }
 }
 

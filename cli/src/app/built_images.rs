@@ -1,0 +1,115 @@
+//! Requests to the app scheduler about the images that the cluster has built.
+
+use std::time::Instant;
+
+use hyper::{Method, StatusCode};
+use mezzo_apps_model::api::PREFIX;
+use mezzo_apps_model::built::{ImageLookup, ImageReport, KeepImage, KeptImage, SourceQuery};
+use mezzo_builds::BuiltImage;
+use serde::de::DeserializeOwned;
+use serde_json::json;
+use tokio::time::sleep;
+
+use super::client::{Client, RequestError};
+use super::domains::percent_encoded;
+use super::progress::{RECONNECT_INTERVAL, RECONNECT_TIMEOUT};
+use crate::output::failure::note;
+
+impl Client {
+    /// Returns the images of all roles that the caller may view. A scheduler of Mezzo 0.2 lists no
+    /// images.
+    pub(crate) async fn built_images(&self) -> Result<Vec<KeptImage>, RequestError> {
+        self.get_unless_old(&format!("{PREFIX}/images")).await
+    }
+
+    /// Returns the images that no other active agent has.
+    pub(super) async fn images_only_on(
+        &self,
+        agent_id: &str,
+    ) -> Result<Vec<KeptImage>, RequestError> {
+        self.get_unless_old(&format!("{PREFIX}/images/only-on/{}", percent_encoded(agent_id))).await
+    }
+
+    /// Returns the bytes of each role, and the images that lack copies.
+    pub(crate) async fn image_report(&self) -> Result<ImageReport, RequestError> {
+        self.get_unless_old(&format!("{PREFIX}/images/report")).await
+    }
+
+    /// Returns an image with its holders, the best first.
+    pub(crate) async fn built_image(&self, image: &BuiltImage) -> Result<KeptImage, RequestError> {
+        self.get(&format!("{PREFIX}/image?{}", query_of(image))).await
+    }
+
+    /// Asks whether the sources need a build. Only a scheduler of Mezzo 0.2 refuses with 404.
+    pub(crate) async fn find_built_image(
+        &self,
+        SourceQuery { role, name, source_hash, app }: &SourceQuery,
+    ) -> Result<ImageLookup, RequestError> {
+        let [role, name, hash] = [role, name, source_hash].map(|text| percent_encoded(text));
+        let mut path = format!("{PREFIX}/images/lookup?role={role}&name={name}&sourceHash={hash}");
+        if let Some(app) = app {
+            path += &format!("&app={}", percent_encoded(app.as_str()));
+        }
+        self.get(&path).await
+    }
+
+    /// Has agents keep the image of a build task, and waits until the image has enough copies.
+    /// Survives a failover of the scheduler.
+    pub(crate) async fn keep_image(&self, request: &KeepImage) -> Result<KeptImage, RequestError> {
+        let path = format!("{PREFIX}/images");
+        let mut lost_at = None;
+        let mut is_announced = false;
+
+        loop {
+            let error = match self.call(Method::POST, &path, Some(json!(request))).await {
+                Ok(Some(image)) => return Ok(image),
+                // The agents are still at work. The next request waits for the same work.
+                Ok(None) => {
+                    if !std::mem::replace(&mut is_announced, true) {
+                        note(&format!("agents are still storing and copying {}", request.name));
+                    }
+                    lost_at = None;
+                    continue;
+                }
+                Err(error) => error,
+            };
+
+            let lost_for = lost_at.get_or_insert_with(Instant::now).elapsed();
+            if !error.is_temporary() || lost_for >= RECONNECT_TIMEOUT {
+                return Err(error);
+            }
+            sleep(RECONNECT_INTERVAL).await;
+            self.relocate().await;
+        }
+    }
+
+    /// Keeps an image until another image of its name is pinned, or a user removes the image.
+    pub(crate) async fn pin_image(&self, image: &BuiltImage) -> Result<KeptImage, RequestError> {
+        self.call(Method::POST, &format!("{PREFIX}/image/pin?{}", query_of(image)), None).await
+    }
+
+    /// Removes an image that no app uses. `force` also removes an image that a rollback needs.
+    pub(crate) async fn remove_built_image(
+        &self,
+        image: &BuiltImage,
+        force: bool,
+    ) -> Result<(), RequestError> {
+        let path = format!("{PREFIX}/image?{}&force={force}", query_of(image));
+        self.call(Method::DELETE, &path, None).await
+    }
+
+    /// Returns the default value if the scheduler is too old for the endpoint.
+    async fn get_unless_old<T: DeserializeOwned + Default>(
+        &self,
+        path: &str,
+    ) -> Result<T, RequestError> {
+        match self.get(path).await {
+            Err(RequestError::Refused(StatusCode::NOT_FOUND, _)) => Ok(T::default()),
+            answer => answer,
+        }
+    }
+}
+
+fn query_of(image: &BuiltImage) -> String {
+    format!("name={}", percent_encoded(&image.to_string()))
+}
