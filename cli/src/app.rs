@@ -31,6 +31,7 @@ mod routes;
 mod run;
 mod secret;
 mod show;
+mod sole_copies;
 mod tasks;
 mod versions;
 mod volumes;
@@ -63,6 +64,7 @@ pub(crate) use self::routes::settings::{RouterSettingsArguments, router_settings
 pub(crate) use self::routes::{RoutesArguments, routes};
 pub(crate) use self::secret::input::read as read_secret;
 pub(crate) use self::secret::{SecretArguments, default_role_of_apps, secret, service_references};
+pub(crate) use self::sole_copies::SoleCopies;
 pub(crate) use self::tasks::{AppTasks, instance_of};
 use crate::arguments::Global;
 use crate::output::failure::{Failure, note};

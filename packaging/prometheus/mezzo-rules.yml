@@ -8,6 +8,10 @@ groups:
         expr: >-
           max without (instance, job) (mezzo_marathon_app_down)
           or (mezzo:app_down unless on () mezzo_marathon_elected == 1)
+      - record: mezzo:app_image_lost
+        expr: >-
+          max without (instance, job) (mezzo_marathon_app_image_lost)
+          or (mezzo:app_image_lost unless on () mezzo_marathon_elected == 1)
       - record: mezzo:app_instances_missing
         expr: >-
           max without (instance, job) (mezzo_marathon_app_instances_desired - mezzo_marathon_app_instances_ready)
@@ -97,6 +101,19 @@ groups:
             The backup of {{ $labels.volumes }} of {{ $labels.owner }} failed or is overdue.
             {{ if $value }}The last good backup is {{ $value | humanizeDuration }} old{{ else }}No backup exists{{ end }}.
             Run: mezzo status
+      - alert: MezzoImageLost
+        expr: mezzo:app_image_lost == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "No agent has the image of {{ $labels.app }}, so new instances may not start. Run: mezzo status"
+      - alert: MezzoImagesDegraded
+        # The window bridges a failover.
+        expr: max(last_over_time(mezzo_marathon_images_degraded[1m])) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "Built images have too few copies. Run: mezzo status"
       - alert: MezzoVolumeCannotGrow
         # The window bridges the time in which a new leader has not read the disks yet.
         expr: max without (instance, job) (last_over_time(mezzo_marathon_volume_growth_refused[2m])) == 1

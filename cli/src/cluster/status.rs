@@ -73,6 +73,7 @@ pub(crate) async fn status(global: &Global) -> Result<u8, Failure> {
     if !services.items.is_empty() {
         findings.extend(schedulers::service_secrets(global, &master).await);
     }
+    findings.extend(schedulers::images(global, &frameworks).await);
     findings.extend(schedulers::backups(global, &listed).await);
     findings.extend(backups::unmanaged_data(&definitions));
     volumes.set_projects(listed);

@@ -4,12 +4,14 @@
 //! - `daemon`: the certificate, the port and the registration of one daemon.
 //! - `host`: cgroups, eBPF, quotas and the bridge network.
 //! - `masters`: the connections to the masters, and the clock.
+//! - `peers`: the ports of the other agents.
 //! - `tunnel`: the other machines of the cluster network.
 
 mod daemon;
 mod host;
 mod installed;
 mod masters;
+mod peers;
 mod tunnel;
 
 use std::ffi::OsString;

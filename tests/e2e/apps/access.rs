@@ -1,5 +1,6 @@
 //! TLS, authentication and permissions of the app scheduler.
 
+mod built_images;
 mod values;
 
 use std::io::{BufRead, BufReader};

@@ -187,6 +187,40 @@ tests:
             exp_annotations: {summary: "The backup of data[0] of /db failed or is overdue. No backup exists. Run: mezzo status"}
       - {alertname: MezzoBackupFailing, eval_time: 5m, exp_alerts: []}
 
+  - name: MezzoImageLost lasts through a failover, and ends with a new build
+    interval: 1m
+    input_series:
+      - series: mezzo_marathon_elected{instance="a"}
+        values: 1+0x3 stale
+      - series: mezzo_marathon_elected{instance="b"}
+        values: 0+0x5 1+0x2
+      - series: mezzo_marathon_app_image_lost{instance="a",app="/shop/web",role="shop"}
+        values: 1+0x3 stale
+      - series: mezzo_marathon_app_image_lost{instance="b",app="/shop/web",role="shop"}
+        values: _x6 1 stale
+    alert_rule_test:
+      - {alertname: MezzoImageLost, eval_time: 4m, exp_alerts: []}
+      - alertname: MezzoImageLost
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {app: /shop/web, role: shop, severity: warning}
+            exp_annotations: {summary: "No agent has the image of /shop/web, so new instances may not start. Run: mezzo status"}
+      - {alertname: MezzoImageLost, eval_time: 7m, exp_alerts: []}
+
+  - name: MezzoImagesDegraded waits for the replacement of copies
+    interval: 1m
+    input_series:
+      - series: mezzo_marathon_images_degraded{instance="a"}
+        values: 2+0x30 0+0x2
+    alert_rule_test:
+      - {alertname: MezzoImagesDegraded, eval_time: 29m, exp_alerts: []}
+      - alertname: MezzoImagesDegraded
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations: {summary: "Built images have too few copies. Run: mezzo status"}
+      - {alertname: MezzoImagesDegraded, eval_time: 33m, exp_alerts: []}
+
   - name: MezzoNoScheduler fires only for a scheduler without a leader
     interval: 1m
     input_series:

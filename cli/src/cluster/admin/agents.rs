@@ -8,7 +8,7 @@ use mezzo_sdk::v1::master::{Call, call};
 use super::call_of;
 use super::evacuation::Evacuation;
 use super::pinned::Pinned;
-use crate::app::warn_about_quota_limits;
+use crate::app::{SoleCopies, warn_about_quota_limits};
 use crate::arguments::Global;
 use crate::arguments::values::positive_duration;
 use crate::client::find;
@@ -62,12 +62,22 @@ pub(crate) async fn drain(global: &Global, arguments: DrainArguments) -> Result<
         }
     }
 
-    let mut pinned = Pinned::fetch(global, &master, &id).await;
+    let (mut pinned, mut sole_copies) =
+        tokio::join!(Pinned::fetch(global, &master, &id), SoleCopies::find(global, &master, &id));
     pinned.omit_apps(&moving);
     if dry_run {
+        if let Some(copies) = &sole_copies {
+            copies.preview();
+        }
         return pinned.print(global.output);
     }
     pinned.warn();
+
+    // A drained agent still serves its images, so only --mark-gone must wait before the drain.
+    if mark_gone && let Some(copies) = sole_copies.take() {
+        let hint = "nothing was drained; remove the cause, or drain without --mark-gone";
+        copies.wait().await.map_err(|failure| failure.hint(hint))?;
+    }
 
     let drain = call::DrainAgent {
         agent_id,
@@ -83,6 +93,12 @@ pub(crate) async fn drain(global: &Global, arguments: DrainArguments) -> Result<
             "frameworks move their tasks first; until then, `mezzo reactivate {agent}` cancels the drain"
         ));
         warn_about_quota_limits(global, &master).await;
+    }
+
+    if let Some(copies) = sole_copies {
+        let hint = "the drain continues, but do not remove the machine yet; remove the cause, and \
+                    repeat the command";
+        copies.wait().await.map_err(|failure| failure.hint(hint))?;
     }
     Ok(())
 }

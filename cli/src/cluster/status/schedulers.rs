@@ -144,6 +144,19 @@ pub(super) async fn masters_backup(global: &Global, frameworks: &GetFrameworks) 
     Some(mezzo_health::masters_backup::finding(backup.as_ref(), now()))
 }
 
+/// Returns no finding without built images. The finding for apps reports a scheduler that does not
+/// answer.
+pub(super) async fn images(global: &Global, frameworks: &GetFrameworks) -> Vec<Finding> {
+    let kind = SchedulerKind::APPS;
+    if candidates(kind, frameworks).is_empty() {
+        return Vec::new();
+    }
+
+    let request = async { Ok(Client::new(global, kind, None).await?.image_report().await?) };
+    let report = in_time("the app scheduler", request).await.unwrap_or_default();
+    mezzo_health::images::findings(&report)
+}
+
 /// Lists the Compose services whose tasks have outlasted the first file after an upgrade.
 pub(super) fn tasks_before_mounts(statuses: &[AppStatus]) -> Option<Finding> {
     let apps = statuses.iter().filter(|status| status.predates_mounts).map(|status| &status.app);

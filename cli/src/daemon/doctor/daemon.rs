@@ -7,10 +7,11 @@ use mezzo_access::{SchedulerKind, ValidCertificate};
 use mezzo_agent::{advertised_ip, local_ip};
 use mezzo_health::agents::agent_state;
 use mezzo_health::{Check, Finding, Level};
+use mezzo_sdk::v1::master::response::get_agents::Agent;
 use mezzo_sdk::{ConnectError, Identity, IdentityFlags, Master, OperatorError, Transport};
 use tokio::net::TcpStream;
 
-use super::{host, masters};
+use super::{host, masters, peers};
 use crate::arguments::Global;
 use crate::daemon::router::becomes_current;
 use crate::output::failure::Failure;
@@ -74,6 +75,13 @@ pub(super) async fn agent(global: &Global, flags: &mezzo_agent::Flags) -> Vec<Fi
             "check the masters with `mezzo status`, and read the agent's log",
         )
     }));
+
+    // The check of the registration has reported a master that does not list the agents.
+    let listing = async { Ok(connect(&identity, &flags.master).await?.agents().await?) };
+    if let Ok(list) = in_time("the leader", listing).await {
+        let others = list.agents.iter().filter(|agent| !is_at(agent, &hostname, flags.port));
+        findings.extend(peers::check(others).await);
+    }
     findings
 }
 
@@ -176,11 +184,9 @@ async fn registration(
         list => list?.agents,
     };
 
-    let port = i32::from(flags.port);
+    let port = flags.port;
     let mut connected = agents.iter().filter(|agent| agent_state(agent) != "disconnected");
-    let agent = connected
-        .find(|agent| agent.agent_info.hostname == hostname && agent.agent_info.port() == port);
-    let Some(agent) = agent else {
+    let Some(agent) = connected.find(|agent| is_at(agent, hostname, port)) else {
         let message = format!("no agent at {hostname}:{port} is connected to the leader");
         return Ok(
             REGISTRATION.error(message, "start the agent; its log says why it does not register")
@@ -200,6 +206,10 @@ async fn registration(
             REGISTRATION.ok(format!("{}; the leader reaches {hostname}:{port}", agent_state(agent)))
         }
     })
+}
+
+fn is_at(Agent { agent_info, .. }: &Agent, hostname: &str, port: u16) -> bool {
+    agent_info.hostname == hostname && agent_info.port() == i32::from(port)
 }
 
 async fn connect(identity: &Identity, masters: &str) -> Result<Master, Failure> {
