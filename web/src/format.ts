@@ -3,6 +3,7 @@
 const DECIMAL = new Intl.NumberFormat("en", { maximumFractionDigits: 2 });
 const ROUNDED = new Intl.NumberFormat("en", { maximumSignificantDigits: 3 });
 const UUID = /([0-9a-f]{8})(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}/;
+const DIGEST = /(@sha256:[0-9a-f]{12})[0-9a-f]{52}$/;
 const BYTE_UNITS = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"];
 const TIME_UNITS = [
   ["d", 86_400],
@@ -31,6 +32,11 @@ export function formatRate(perSecond: number): string {
 
 export function formatMilliseconds(ms: number): string {
   return ms < 1000 ? `${ROUNDED.format(ms)} ms` : `${ROUNDED.format(ms / 1000)} s`;
+}
+
+/** Shortens the digest in an image's name to 12 digits. */
+export function formatImage(name: string): string {
+  return name.replace(DIGEST, "$1");
 }
 
 /** Formats a measured use of CPUs, with a width that does not change between samples. */

@@ -3,7 +3,7 @@ import { Copy } from "../components/Copy";
 import { Meter } from "../components/Meter";
 import { type Column, Table } from "../components/Table";
 import { Time } from "../components/Time";
-import { formatMebibytes, formatNumber } from "../format";
+import { formatImage, formatMebibytes, formatNumber } from "../format";
 import { type AppStatus, amountOf, commandOf, containersOf, type Kind } from "./model";
 import { appPath, groupPath, groupsOf, lastSegment, LIST_TITLES } from "./paths";
 import { AppBadge } from "./states";
@@ -23,11 +23,11 @@ const STATE: Column<AppStatus> = {
 const PROGRAM: Column<AppStatus> = {
   title: "Image or command",
   from: "wide",
-  cell: ({ app }) => (
-    <code className="muted">
-      {app.container?.docker?.image ?? commandOf(app) ?? containersOf(app)}
-    </code>
-  ),
+  cell: ({ app }) => {
+    const image = app.container?.docker?.image;
+    const program = image ? formatImage(image) : (commandOf(app) ?? containersOf(app));
+    return <code className="muted">{program}</code>;
+  },
 };
 
 const COLUMNS: Record<Kind, Column<AppStatus>[]> = {

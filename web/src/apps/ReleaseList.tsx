@@ -3,6 +3,7 @@ import { Fact, Facts } from "../components/Facts";
 import { Loaded } from "../components/Loaded";
 import { Notice } from "../components/Notice";
 import { Time } from "../components/Time";
+import { formatImage } from "../format";
 import { RollBackProject } from "./actions/RollBackProject";
 import { useProject } from "./api";
 import { StayNotice } from "./AppWarnings";
@@ -84,7 +85,7 @@ function Change({ id, app: { before, after, images } }: { id: string; app: Relea
       {id}
       {!before && " (added)"}
       {!after && " (removed)"}
-      <div className="mono muted">{images.join(", ")}</div>
+      <div className="mono muted">{images.map(formatImage).join(", ")}</div>
     </div>
   );
 }
