@@ -5,6 +5,7 @@ mod api;
 mod apps;
 mod attacks;
 mod backups;
+mod builds;
 mod clients;
 mod cluster_network;
 mod comparisons;

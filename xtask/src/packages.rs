@@ -147,6 +147,9 @@ pub const COMPOSE: &[Package] = &[PEBBLE, PYTHON_VENV];
 /// Packages for the suite `network`.
 pub const NETWORK: &[Package] = &[JDK, IPERF];
 
+/// Packages for the suite `builds`.
+pub const BUILDS: &[Package] = &[PEBBLE];
+
 /// Packages for the suite `router`.
 pub const ROUTER: &[Package] = &[
     PEBBLE,

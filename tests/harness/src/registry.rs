@@ -2,7 +2,7 @@
 
 use std::fs::{self, File};
 use std::io;
-use std::net::{Shutdown, TcpListener, TcpStream};
+use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 use std::thread;
@@ -19,12 +19,16 @@ use crate::joined::Machine;
 use crate::masters::reserve_port;
 use crate::timeouts::output;
 use crate::wait::retry;
+use crate::wire::ip;
 
 const BUILD_SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/busybox_image.sh");
 
 /// An htpasswd line for the user `me` with the password `secret`, hashed by bcrypt with the lowest
 /// cost.
 const PASSWORDS: &str = "me:$2y$04$L3yibjv.tGOdh/8AJtl80O5OqHmq1qlglP1NmKDEcg4hB5a.oZyO6";
+
+/// An address that is reserved for documentation, and so belongs to no real host.
+const LOCAL_MIRROR_IP: &str = "198.51.100.1";
 
 /// A running `docker-registry`. Dropping it ends the process and removes its files.
 pub struct Registry {
@@ -88,15 +92,48 @@ impl Registry {
     /// Forwards the registry's port on the loopback interface of `agent`, until the test ends. With
     /// default settings, an agent uses plain HTTP only on loopback.
     pub fn serve_to(&self, agent: &Machine) -> Result<()> {
+        let listener = agent.host().run(|| TcpListener::bind(&self.address))?;
+        self.forward_from(listener).map(drop)
+    }
+
+    /// Serves the registry on the address of `machine`, until the test ends. Builds need such an
+    /// address, because they cannot reach loopback.
+    pub fn serve_on(&self, machine: &Machine) -> Result<SocketAddr> {
+        self.forward_from(machine.host().run(|| TcpListener::bind((machine.ip(), 0)))?)
+    }
+
+    /// Like [`serve_on`](Self::serve_on). Returns a value for `MEZZO_REGISTRY_HOSTS_DIR` that makes
+    /// the registry a mirror of Docker Hub, where `python:3` is `library/python:3`.
+    pub fn mirror_docker_hub_on(&self, machine: &Machine) -> Result<String> {
+        self.write_mirror_settings(self.serve_on(machine)?)
+    }
+
+    /// Like [`mirror_docker_hub_on`](Self::mirror_docker_hub_on), for agents in the test's own
+    /// network namespace, which gets a further address.
+    pub fn mirror_docker_hub(&self) -> Result<String> {
+        ip(&format!("address replace {LOCAL_MIRROR_IP}/32 dev lo"))?;
+        self.write_mirror_settings(self.forward_from(TcpListener::bind((LOCAL_MIRROR_IP, 0))?)?)
+    }
+
+    fn write_mirror_settings(&self, address: SocketAddr) -> Result<String> {
+        let hosts = self.directory.path().join("hosts");
+        let settings = format!("[host.\"http://{address}\"]\n");
+        fs::create_dir_all(hosts.join("docker.io"))?;
+        fs::write(hosts.join("docker.io/hosts.toml"), settings)?;
+        Ok(hosts.to_string_lossy().into_owned())
+    }
+
+    /// Returns the address of `listener`.
+    fn forward_from(&self, listener: TcpListener) -> Result<SocketAddr> {
+        let local_address = listener.local_addr()?;
         let address = self.address.clone();
-        let listener = agent.host().run(|| TcpListener::bind(&address))?;
         thread::spawn(move || {
             for client in listener.incoming().flatten() {
                 // The agent reports a failed connection as a failed pull.
                 let _ = TcpStream::connect(&address).and_then(|server| forward(client, server));
             }
         });
-        Ok(())
+        Ok(local_address)
     }
 
     /// Builds and pushes the image `name`, and returns its full name. `script` runs in the image's
@@ -124,9 +161,11 @@ impl Registry {
         self.push_from(&format!("oci:{}", self.local_reference(name)), name)
     }
 
-    /// Pushes the image `source`, such as `oci:DIRECTORY`, as `name`. Returns its full name.
+    /// Pushes the image `source`, such as `oci:DIRECTORY`, as `name`, whose default tag is
+    /// `latest`. Returns its full name.
     pub fn push_from(&self, source: &str, name: &str) -> Result<String> {
-        let full_name = format!("{}/{name}:latest", self.address);
+        let tag = if name.contains(':') { "" } else { ":latest" };
+        let full_name = format!("{}/{name}{tag}", self.address);
         let mut copy = Command::new("skopeo");
         copy.args([
             "--insecure-policy",

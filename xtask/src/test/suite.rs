@@ -8,8 +8,8 @@ use clap::ValueEnum;
 use super::selection::ECOSYSTEM;
 use crate::nextest::{Report, Run};
 use crate::packages::{
-    BROWSER, CLIENTS, COMPOSE, DEBOOTSTRAP, DOCKER, GO, LIBMESOS, MUSL, NETWORK, PACKAGING, PODMAN,
-    ROUTER, SAMPLES, SQLITE, SYSTEMD, VALGRIND, WINE,
+    BROWSER, BUILDS, CLIENTS, COMPOSE, DEBOOTSTRAP, DOCKER, GO, LIBMESOS, MUSL, NETWORK, PACKAGING,
+    PODMAN, ROUTER, SAMPLES, SQLITE, SYSTEMD, VALGRIND, WINE,
 };
 use crate::preflight::Requirement;
 use crate::scope::Scope;
@@ -44,6 +44,8 @@ pub enum Suite {
     Volumes,
     /// Back up, restore and move databases with restic and SeaweedFS, with faults
     Backups,
+    /// Build Go and Python apps in the cluster with Buildah, and keep their images through faults
+    Builds,
     /// Upgrade a running cluster from the previous release, and return with a backup
     Upgrade,
     /// Test the cluster network with real programs, faults and attacks
@@ -177,6 +179,10 @@ impl Suite {
                 prebuilt::require_manager().context("install micromamba first")?;
                 host::prepare_to_test(&[SQLITE])
             }
+            Suite::Builds => {
+                prebuilt::require_manager().context("install micromamba first")?;
+                host::prepare_to_test(&[BUILDS])
+            }
             Suite::Alerts | Suite::Shop => {
                 prebuilt::require_manager().context("install micromamba first")?;
                 host::prepare_to_test(&[])
@@ -236,6 +242,7 @@ impl Suite {
             | Suite::Shop
             | Suite::Volumes
             | Suite::Backups
+            | Suite::Builds
             | Suite::Network
             | Suite::Router
             | Suite::Compose

@@ -9,8 +9,9 @@ use std::process::{Child, Command, Output, Stdio};
 use std::sync::Arc;
 
 use anyhow::{Context, Result, ensure};
+use nix::sched::{CloneFlags, unshare};
 use nix::sys::signal::{Signal, kill, killpg};
-use nix::unistd::Pid;
+use nix::unistd::{Pid, sethostname};
 use serde_json::Value;
 
 use crate::cluster::Options;
@@ -32,6 +33,8 @@ pub struct Machine {
     pub(super) program: PathBuf,
     directory: Directory,
     environment: Vec<(String, OsString)>,
+    /// The host name that `mezzo` sees, unless it is the name of the real machine.
+    name: Option<String>,
     leftovers: Leftovers,
     /// The process of `init` or `join`, which is the parent of the daemons.
     supervisor: Option<Child>,
@@ -67,6 +70,7 @@ impl Machine {
             program,
             directory,
             environment,
+            name: None,
             leftovers,
             supervisor: None,
             start_arguments: Vec::new(),
@@ -140,6 +144,11 @@ impl Machine {
     /// Sets an environment variable for all later commands, and for the daemons that they start.
     pub fn set_variable(&mut self, name: &str, value: &str) {
         self.environment.push((name.to_owned(), value.into()));
+    }
+
+    /// Sets the host name for daemons that start later. Lists show an agent by this name.
+    pub fn set_name(&mut self, name: &str) {
+        self.name = Some(name.to_owned());
     }
 
     /// Uses another `mezzo` for all later commands, and for the daemons that they start.
@@ -404,7 +413,15 @@ impl Machine {
         let mut command = Command::new(&self.program);
         command.args(arguments).env_remove("MEZZO_MASTER").envs(self.environment.clone());
         command.stdin(stdin).stdout(stdout).stderr(stderr);
-        self.host().run(|| command.spawn()).context("cannot run mezzo")
+
+        self.host().run(|| {
+            // The namespace affects only this thread and its child.
+            if let Some(name) = &self.name {
+                unshare(CloneFlags::CLONE_NEWUTS)?;
+                sethostname(name)?;
+            }
+            command.spawn().context("cannot run mezzo")
+        })
     }
 }
 
