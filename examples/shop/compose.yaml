@@ -1,4 +1,4 @@
-# A web shop: nginx serves the pages, a small app takes the orders, and PostgreSQL stores them.
+# A web shop: nginx serves the pages, a small Python app takes the orders, and PostgreSQL stores them.
 #
 #     DB_PASSWORD=sesame mezzo app apply -f examples/shop/compose.yaml --wait
 #     curl -X POST 'shop.localhost:8088/orders?42'
@@ -6,18 +6,11 @@
 # On a cluster, also set SHOP_HOST and SHOP_PROTOCOL=https. docs/apps/compose.md explains the keys.
 name: shop
 
-# PostgreSQL's image has psql and Perl, so the example needs no image of its own.
-x-client: &client
-  image: ${CLIENT_IMAGE:-postgres:17}
-  entrypoint: [sh, -c, 'export PGPASSWORD="$$(cat /run/secrets/db_password)"; exec "$$@"', client]
-  environment: {PGHOST: db, PGUSER: postgres, PGCONNECT_TIMEOUT: 10}
+# The cluster builds this image once for both services, and again whenever a file in ./orders changes.
+x-orders: &orders
+  build: ./orders
   secrets: [db_password]
-  volumes: ["./orders:/app:ro"]
-  init: true
-  stop_signal: SIGTERM
   mem_limit: 128m
-  # The image declares a volume, which would tie each client to an agent.
-  x-mezzo: {temporary: [/var/lib/postgresql/data]}
 
 services:
   web:
@@ -42,13 +35,9 @@ services:
           certificate: ${SHOP_CERTIFICATE:-}
 
   orders:
-    <<: *client
-    command: perl /app/server.pl
+    <<: *orders
     depends_on:
       migrate: {condition: service_completed_successfully}
-    healthcheck:
-      test: [CMD, test, -e, /tmp/listening]
-      interval: 2s
     deploy:
       replicas: 2
       # Only a service with a route starts its new instances first by default. This key also
@@ -56,8 +45,8 @@ services:
       update_config: {order: start-first}
 
   migrate:
-    <<: *client
-    command: psql --set ON_ERROR_STOP=1 --file /app/schema.sql
+    <<: *orders
+    command: python migrate.py
     restart: "no"
     depends_on:
       db: {condition: service_healthy}

@@ -5,7 +5,7 @@
 //!
 //! - `cluster`: starts and removes the daemons.
 //! - `mode`: chooses between isolated tasks and the rootless mode.
-//! - `app`, `scenarios`, `image`: the scenarios.
+//! - `app`, `scenarios`, `image`, `source`: the scenarios.
 //! - `processes`: reads `/proc` to check Mezzo's reports.
 
 mod app;
@@ -14,6 +14,7 @@ mod image;
 mod mode;
 mod processes;
 mod scenarios;
+mod source;
 
 use std::path::PathBuf;
 use std::time::Instant;
@@ -33,6 +34,11 @@ pub struct Options {
     /// Use mezzo and mezzo-launcher from this directory instead of installing packages and building
     #[arg(long, value_name = "DIR")]
     binaries: Option<PathBuf>,
+
+    /// Also build an app from source, with the packages of Buildah in this directory [default:
+    /// download them with micromamba, unless --binaries is given]
+    #[arg(long, value_name = "DIR")]
+    build_packages: Option<PathBuf>,
 }
 
 #[derive(Clone, Copy)]
@@ -78,6 +84,10 @@ const SCENARIOS: &[Scenario] = &[
     Scenario { title: "a batch of 200 short tasks", requirement: None, run: scenarios::batch },
 ];
 
+/// Runs only with the packages of Buildah, which the README's commands do not require.
+const FROM_SOURCE: Scenario =
+    Scenario { title: "an app is built from source", requirement: ISOLATION, run: source::run };
+
 /// The result of one scenario, shown as one line of the demo's table.
 struct ScenarioResult {
     title: &'static str,
@@ -105,6 +115,14 @@ pub fn run(options: &Options) -> Result<()> {
     };
 
     let mut cluster = Cluster::new(&binaries, mode)?;
+    if mode == Mode::Isolated
+        && let Some(packages) = build_packages(options, &mut preflight)?
+    {
+        source::leave_host_network()?;
+        cluster.set_build_packages(packages);
+        scenarios.push(FROM_SOURCE);
+    }
+
     let outcome = run_scenarios(&mut cluster, &scenarios);
     if outcome.is_err() {
         cluster.print_logs();
@@ -127,6 +145,19 @@ fn build(mode: Mode) -> Result<PathBuf> {
     }
     cargo::build_programs(Cache::Disabled)?;
     cargo::binaries()
+}
+
+/// Returns the directory with the packages of Buildah, if this machine can get them.
+fn build_packages(options: &Options, preflight: &mut Preflight) -> Result<Option<PathBuf>> {
+    if let Some(directory) = &options.build_packages {
+        return Ok(Some(std::path::absolute(directory)?));
+    }
+
+    // The agent has checksums only for the packages of this architecture.
+    let downloads = options.binaries.is_none()
+        && cfg!(target_arch = "x86_64")
+        && preflight.allows(FROM_SOURCE.title, Requirement::Conda);
+    downloads.then(source::download_packages).transpose()
 }
 
 fn run_scenarios(cluster: &mut Cluster, scenarios: &[Scenario]) -> Result<()> {

@@ -144,6 +144,9 @@ pub const CLIENTS: &[Package] = &[
 /// Packages for the applications of the suite `compose`.
 pub const COMPOSE: &[Package] = &[PEBBLE, PYTHON_VENV];
 
+/// Packages for the images of the suite `shop`.
+pub const SHOP: &[Package] = &[PYTHON_VENV];
+
 /// Packages for the suite `network`.
 pub const NETWORK: &[Package] = &[JDK, IPERF];
 

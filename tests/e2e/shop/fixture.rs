@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Context, Result, ensure};
-use mezzo_tests_harness::{BackupTools, HttpsSite, JoinedCluster, Machine, Visitors};
+use mezzo_tests_harness::{BackupTools, BuildTools, HttpsSite, JoinedCluster, Machine, Visitors};
 use serde_json::Value;
 
 use super::customers::{Customers, HOST};
@@ -36,6 +36,10 @@ impl Shop {
         let images = Images::publish()?;
         let mut cluster = JoinedCluster::init(&[])?;
         BackupTools::install()?.supply(&mut cluster);
+        BuildTools::install()?.supply(&mut cluster);
+        let mirror = images.registry.mirror_docker_hub_on(&cluster.first)?;
+        cluster.set_variable("MEZZO_REGISTRY_HOSTS_DIR", &mirror);
+
         let mut machines = Machines::join(cluster)?;
         for agent in &machines.agents {
             images.registry.serve_to(agent)?;
@@ -60,6 +64,12 @@ impl Shop {
         Visitors::start_with(&self.machines.laptop, routers, move |router| {
             site.request(router, "GET", "/health")
         })
+    }
+
+    /// Returns the body of the page at `path`.
+    pub(super) fn page(&self, path: &str) -> Result<String> {
+        let router = &self.machines.routers()[0];
+        Ok(self.machines.laptop.host().run(|| self.site.request(router, "GET", path))?.body)
     }
 
     /// Runs a `mezzo` command as the developer, and returns its stdout. Spaces separate the
@@ -132,7 +142,6 @@ fn export_variables(pipeline: &mut Machine, images: &Images) {
     pipeline.set_variable("DB_IMAGE", &images.database);
     pipeline.set_variable("DB_PASSWORD", PASSWORD);
     pipeline.set_variable("DB_SIZE", &format!("{VOLUME_MB}M"));
-    pipeline.set_variable("CLIENT_IMAGE", &images.web);
     pipeline.set_variable("WEB_IMAGE", &images.web);
     pipeline.set_variable("SHOP_HOST", HOST);
     pipeline.set_variable("SHOP_PROTOCOL", "https");

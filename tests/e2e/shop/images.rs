@@ -1,4 +1,4 @@
-//! The registry with the images of the shop.
+//! The registry with the images of the shop, and with the base image of its Dockerfile.
 
 use anyhow::Result;
 use mezzo_tests_harness::Registry;
@@ -19,6 +19,7 @@ impl Images {
         let registry = Registry::start()?;
         let database = registry.push_from(&build_image("postgres"), "postgres")?;
         let web = registry.push_from(&build_image("shop"), "shop")?;
+        registry.push_from(&build_image("orders"), "library/python:3.13-slim")?;
         Ok(Self { database, web, registry })
     }
 }

@@ -6,7 +6,7 @@ use std::os::unix::fs::symlink;
 use std::process::Command;
 
 use anyhow::{Context, Result};
-use mezzo_tests_harness::{BackupTools, S3Server, binary, output};
+use mezzo_tests_harness::{BackupTools, BuildTools, S3Server, binary, output};
 
 use super::images::Images;
 use crate::apps::dev::{Dev, mezzo};
@@ -33,6 +33,8 @@ fn commands_store_an_order_and_restore_it() -> Result<()> {
     fs::write(directory.path().join("secret-key.txt"), S3Server::SECRET_KEY)?;
     let mut dev = mezzo(&["dev", "--resources=cpus:8;mem:4096;disk:4096", "--data-dir"]);
     dev.arg(directory.path().join("dev")).env("MEZZO_RESTIC", tools.restic_package());
+    dev.env("MEZZO_BUILD_PACKAGES", BuildTools::install()?.packages());
+    dev.env("MEZZO_REGISTRY_HOSTS_DIR", images.registry.mirror_docker_hub()?);
     let _dev = Dev::spawn(&mut dev);
 
     let run = |command: &str| -> Result<String> {
@@ -41,7 +43,6 @@ fn commands_store_an_order_and_restore_it() -> Result<()> {
         shell.arg("-c").arg(format!(r#"mezzo() {{ "$0" "$@"; }}; {command}"#));
         shell.arg(binary("mezzo")?).current_dir(&directory);
         shell.env("DB_IMAGE", &images.database);
-        shell.env("CLIENT_IMAGE", &images.web);
         shell.env("WEB_IMAGE", &images.web);
         shell.env("no_proxy", "*");
         Ok(succeeded(&output(&mut shell)?))

@@ -18,7 +18,11 @@ const SERVER: &str = "echo $TEXT > index.html; exec busybox httpd -f -p 127.0.0.
 pub fn create(cluster: &mut Cluster) -> Result<String> {
     let flags = "app create web --instances 3 -e TEXT=one --min-healthy-time 1s --wait --route";
     run(cluster, flags.split(' ').chain([HOST, "--", "sh", "-c", SERVER]))?;
-    Ok(format!("3 instances answer {:?} at http://{HOST}:{}", get(cluster)?, cluster.router_port()))
+    Ok(format!(
+        "3 instances answer {:?} at http://{HOST}:{}",
+        get(cluster, HOST)?,
+        cluster.router_port()
+    ))
 }
 
 /// Replaces all instances.
@@ -49,12 +53,15 @@ fn sleep_and_wake(cluster: &mut Cluster) -> Result<String> {
         Ok(status["instances"].as_array().is_some_and(Vec::is_empty).then_some(()))
     })?;
     let start = Instant::now();
-    let page = get(cluster)?;
+    let page = get(cluster, HOST)?;
     Ok(format!("from no instance to the answer {page:?} in {} ms", start.elapsed().as_millis()))
 }
 
 /// Runs `mezzo`, and returns its stdout.
-fn run<'a>(cluster: &mut Cluster, arguments: impl IntoIterator<Item = &'a str>) -> Result<Vec<u8>> {
+pub fn run<'a>(
+    cluster: &mut Cluster,
+    arguments: impl IntoIterator<Item = &'a str>,
+) -> Result<Vec<u8>> {
     let output = cluster.output(cluster.mezzo(arguments), cluster.timeout())?;
     ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr).trim());
     Ok(output.stdout)
@@ -74,7 +81,7 @@ fn update_under_load(
     let mut requests = 0;
     let status = cluster.wait("the update", |cluster| {
         requests += 1;
-        get(cluster)?;
+        get(cluster, HOST)?;
         Ok(update.try_wait()?)
     });
     // The command still runs if a request failed.
@@ -82,15 +89,16 @@ fn update_under_load(
 
     let status = status?;
     ensure!(status.success() == should_succeed, "the update ended with {status}");
-    let page = get(cluster)?;
+    let page = get(cluster, HOST)?;
     ensure!(page == "two", "the app answers {page:?}");
     Ok(format!("0 of {requests} requests failed; the app answers {page:?}"))
 }
 
-fn get(cluster: &Cluster) -> Result<String> {
+/// Returns the last line of the page that the router serves for `host`.
+pub fn get(cluster: &Cluster, host: &str) -> Result<String> {
     let mut stream = TcpStream::connect(("127.0.0.1", cluster.router_port()))?;
     stream.set_read_timeout(Some(cluster.timeout()))?;
-    write!(stream, "GET / HTTP/1.0\r\nHost: {HOST}\r\n\r\n")?;
+    write!(stream, "GET / HTTP/1.0\r\nHost: {host}\r\n\r\n")?;
     let mut response = String::new();
     stream.read_to_string(&mut response)?;
     ensure!(response.split(' ').nth(1) == Some("200"), "a request failed: {response}");

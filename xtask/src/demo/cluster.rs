@@ -36,6 +36,8 @@ pub struct Cluster {
     router_port: u16,
     cgroup: String,
     timeout: Duration,
+    /// The directory from which agents take Buildah.
+    build_packages: Option<PathBuf>,
     daemons: Vec<(&'static str, Child)>,
     interrupted: Arc<AtomicBool>,
 }
@@ -60,9 +62,15 @@ impl Cluster {
             router_port: free_port()?,
             cgroup: format!("mezzo-demo-{}", std::process::id()),
             timeout: TIMEOUT * time_scale()?,
+            build_packages: None,
             daemons: Vec::new(),
             interrupted,
         })
+    }
+
+    /// Lets the agents that start from now on take Buildah from `directory`.
+    pub fn set_build_packages(&mut self, directory: PathBuf) {
+        self.build_packages = Some(directory);
     }
 
     pub fn directory(&self) -> &Path {
@@ -203,6 +211,9 @@ impl Cluster {
         // Use a separate process group, so that Ctrl-C does not reach the child. The demo stops its
         // children itself.
         command.args(arguments).env("MEZZO_MASTER", self.address()).process_group(0);
+        if let Some(directory) = &self.build_packages {
+            command.env("MEZZO_BUILD_PACKAGES", directory);
+        }
         command.stdin(Stdio::null());
         command
     }

@@ -9,7 +9,7 @@ use super::selection::ECOSYSTEM;
 use crate::nextest::{Report, Run};
 use crate::packages::{
     BROWSER, BUILDS, CLIENTS, COMPOSE, DEBOOTSTRAP, DOCKER, GO, LIBMESOS, MUSL, NETWORK, PACKAGING,
-    PODMAN, ROUTER, SAMPLES, SQLITE, SYSTEMD, VALGRIND, WINE,
+    PODMAN, ROUTER, SAMPLES, SHOP, SQLITE, SYSTEMD, VALGRIND, WINE,
 };
 use crate::preflight::Requirement;
 use crate::scope::Scope;
@@ -183,7 +183,11 @@ impl Suite {
                 prebuilt::require_manager().context("install micromamba first")?;
                 host::prepare_to_test(&[BUILDS])
             }
-            Suite::Alerts | Suite::Shop => {
+            Suite::Shop => {
+                prebuilt::require_manager().context("install micromamba first")?;
+                host::prepare_to_test(&[SHOP])
+            }
+            Suite::Alerts => {
                 prebuilt::require_manager().context("install micromamba first")?;
                 host::prepare_to_test(&[])
             }

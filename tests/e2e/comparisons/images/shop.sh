@@ -1,6 +1,5 @@
-# Stands in for the images of examples/shop that run nginx and the database's clients.
-unpack 'postgresql-client|nginx' postgresql-client nginx
-ln --symbolic --relative --force usr/lib/postgresql/*/bin/psql usr/bin/
+# Stands in for the image of examples/shop that runs nginx. The tests of names also use its Perl.
+unpack nginx nginx
 # `unpack` leaves Perl out. Every Debian has this part of it.
 cp --archive --parents /usr/bin/perl /usr/lib/*/perl-base .
 add_user shop 1000 /var/lib/nginx

@@ -22,8 +22,10 @@ fn database_grows_and_keeps_its_orders() -> Result<()> {
         // The agent would kill the database if the old size were still the limit.
         fill_volume(shop, "second", VOLUME_MB * 3 / 2)?;
         retry("the new usage", || {
-            let volumes = shop.json("volumes")?;
-            ensure!(volumes[0]["used_bytes"].as_u64() > Some(VOLUME_MB << 20), "{volumes}");
+            let volumes = shop.machines.laptop.rows(&["volumes"])?;
+            let data = volumes.iter().find(|volume| volume["project"] == "/shop");
+            let used_bytes = data.and_then(|volume| volume["used_bytes"].as_u64());
+            ensure!(used_bytes > Some(VOLUME_MB << 20), "{volumes:#?}");
             Ok(())
         })?;
         shop.finding("volumes", "ok")?;

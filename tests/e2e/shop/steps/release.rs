@@ -1,7 +1,8 @@
-//! The pipeline deploys a release with a migration, a broken web server and a good worker.
+//! The pipeline deploys a changed line of code, and a release with a migration, a broken web server
+//! and a good worker.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
 use anyhow::{Context, Result, ensure};
@@ -12,6 +13,26 @@ use crate::shop::fixture::{COMPOSE_FILE, Shop};
 use crate::shop::run_step;
 
 #[test]
+fn changed_line_is_built_and_deployed_without_a_failed_order() -> Result<()> {
+    run_step(|shop| {
+        let mark = shop.customers.wait_until_served()?;
+        let untouched = [shop.task_ids("web")?, shop.task_ids("db")?];
+
+        let checkout = copy_example(shop)?;
+        let server = checkout.join("orders/server.py");
+        fs::write(&server, fs::read_to_string(&server)?.replace("We are open.", "Sale!"))?;
+        let file = checkout.join("compose.yaml").display().to_string();
+        shop.pipeline.run(&["app", "apply", "-f", &file, "--wait"])?;
+        ensure!(shop.page("/orders")? == "Sale!", "the old code answers");
+
+        shop.run("app rollback shop --wait")?;
+        ensure!(shop.page("/orders")? == "We are open.", "the new code answers");
+        ensure!([shop.task_ids("web")?, shop.task_ids("db")?] == untouched, "tasks were replaced");
+        shop.customers.check_no_failure_since(mark)
+    })
+}
+
+#[test]
 fn broken_release_returns_as_a_whole_also_across_a_failover() -> Result<()> {
     run_step(|shop| {
         let mark = shop.customers.wait_until_served()?;
@@ -19,7 +40,7 @@ fn broken_release_returns_as_a_whole_also_across_a_failover() -> Result<()> {
         let orders = shop.json("app show orders --definition")?;
         let untouched = [shop.task_ids("web")?, shop.task_ids("db")?];
 
-        let file = write_broken_release(&shop.machines.laptop.directory().join("release"))?;
+        let file = write_broken_release(&copy_example(shop)?)?;
         let apply = ["app", "apply", "-f", &file, "-m", "new checkout", "--wait"];
         check_return(shop, &shop.pipeline.mezzo(&apply)?, 2)?;
 
@@ -42,12 +63,17 @@ fn broken_release_returns_as_a_whole_also_across_a_failover() -> Result<()> {
     })
 }
 
-/// Copies the example, and returns the path of its Compose file. The schema is a file of both the
-/// migration and the worker.
-fn write_broken_release(directory: &Path) -> Result<String> {
+/// Returns a directory with the example's files.
+fn copy_example(shop: &Shop) -> Result<PathBuf> {
     let example = Path::new(COMPOSE_FILE).parent().context("the example has no directory")?;
-    ensure!(Command::new("cp").arg("-r").arg(example).arg(directory).status()?.success());
+    let directory = shop.machines.laptop.directory().join("release");
+    ensure!(Command::new("cp").arg("-r").arg(example).arg(&directory).status()?.success());
+    Ok(directory)
+}
 
+/// Changes a copy of the example, and returns the path of its Compose file. The schema is in the
+/// image of both the migration and the worker.
+fn write_broken_release(directory: &Path) -> Result<String> {
     fs::write(directory.join("orders/schema.sql"), "create table coupons (code text);")?;
     fs::write(directory.join("nginx.conf"), "broken")?;
     Ok(directory.join("compose.yaml").display().to_string())
