@@ -11,6 +11,7 @@
 //! - `backups`: the downtime and the upload of a backup, against tar and rclone.
 //! - `control_plane`: the CPU time of master and scheduler per task, against Kubernetes.
 //! - `default_app`: an app with an image on a secure cluster, against Nomad and Docker Swarm.
+//! - `deploy`: from a changed line to the first new response, against Podman and Nomad.
 //! - `launch`: the latency and cost of tasks.
 //! - `disks`: the cost of disk limits.
 //! - `drivers`: the drivers of old frameworks.
@@ -47,6 +48,7 @@ mod conditions;
 mod control_plane;
 mod counters;
 mod default_app;
+mod deploy;
 mod disks;
 mod drivers;
 mod ebpf;
@@ -83,7 +85,7 @@ use self::scheduling::lending;
 type Bench = fn(&Sizes, &mut dyn FnMut(Measurement)) -> Result<()>;
 
 /// All benchmarks. The argument `api` selects every name that starts with `api/`.
-const BENCHES: [(&str, Bench); 60] = [
+const BENCHES: [(&str, Bench); 61] = [
     ("allocator", allocator::run),
     ("api/state", api::state),
     ("api/watchers", api::watchers),
@@ -102,6 +104,7 @@ const BENCHES: [(&str, Bench); 60] = [
     ("backups", backups::run),
     ("control-plane", control_plane::run),
     ("default-app", default_app::run),
+    ("deploy", deploy::run),
     ("disks", disks::run),
     ("drivers", drivers::run),
     ("ebpf", ebpf::run),

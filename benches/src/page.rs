@@ -16,6 +16,11 @@ pub const TIMEOUT: Duration = Duration::from_secs(2);
 /// # Errors
 /// The server does not answer in time, or its status is not 200.
 pub fn get_page(address: SocketAddr, connect_timeout: Duration) -> Result<()> {
+    read_page(address, connect_timeout).map(drop)
+}
+
+/// Like [`get_page`], but returns the whole response.
+pub fn read_page(address: SocketAddr, connect_timeout: Duration) -> Result<String> {
     let mut stream = TcpStream::connect_timeout(&address, connect_timeout)?;
     stream.set_read_timeout(Some(TIMEOUT))?;
     let request = format!("GET / HTTP/1.1\r\nHost: {HOST}\r\nConnection: close\r\n\r\n");
@@ -24,5 +29,5 @@ pub fn get_page(address: SocketAddr, connect_timeout: Duration) -> Result<()> {
     let mut response = String::new();
     stream.read_to_string(&mut response)?;
     ensure!(response.starts_with("HTTP/1.1 200"), "the response is {response:?}");
-    Ok(())
+    Ok(response)
 }

@@ -72,7 +72,7 @@ pub fn run(options: &Options) -> Result<()> {
     let runs = |bench: &str| {
         against.is_none() && (names.is_empty() || names.iter().any(|name| name == bench))
     };
-    if runs("default-app") {
+    if runs("default-app") || runs("deploy") {
         host::prepare(&[DOCKER])?;
     }
     if runs("apps") || runs("apps/notify") {

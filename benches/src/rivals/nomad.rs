@@ -1,5 +1,7 @@
 //! Nomad: a server and a client in one process, in development mode.
 
+mod with_docker;
+
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
@@ -9,6 +11,7 @@ use mezzo_tests_harness::http_get;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
+pub use self::with_docker::NomadWithDocker;
 use super::client::Endpoint;
 use super::daemon::Daemon;
 use super::system::{SHELL, System, TASK_MEMORY_MIB};

@@ -1,4 +1,4 @@
-# Added to the settings of ../rivals/nomad/agent.hcl.
+# Added to the settings of agent.hcl.
 
 client {
   options = {
