@@ -37,7 +37,7 @@ mod versions;
 mod volumes;
 
 use mezzo_apps_model::api::{Apply, ApplyMode, PREFIX, Restart};
-use mezzo_apps_model::{ImageVolumes, PathId, unbuilt_image};
+use mezzo_apps_model::{PathId, unbuilt_image};
 use mezzo_builds::BuiltImage;
 use serde_json::Value;
 
@@ -315,7 +315,7 @@ impl<F: clap::Args> Definition<F> {
 
             // Each change of the sources replaces the tasks, which must not empty a `VOLUME`.
             if self.build.are_given() && draft.changes.mezzo.job.is_none() {
-                draft.changes.mezzo.image_volumes = Some(ImageVolumes::default());
+                draft.changes.mezzo.image_volumes.get_or_insert_default();
             }
             draft.into_json()
         };

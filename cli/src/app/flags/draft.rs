@@ -66,6 +66,17 @@ impl Draft {
         }
     }
 
+    /// Adds a path to those of the image's `VOLUME`s that get no volume.
+    pub(super) fn add_temporary_path(&mut self, path: &str) {
+        let app = self.unless_unset("mezzo.imageVolumes");
+        let stored = app.and_then(|app| app.mezzo.image_volumes.as_ref());
+        let earlier = stored.map(|settings| settings.temporary.clone()).unwrap_or_default();
+
+        let settings = self.changes.mezzo.image_volumes.get_or_insert_default();
+        settings.temporary.extend(earlier);
+        settings.temporary.insert(path.to_owned());
+    }
+
     /// Removes the secret at `path`, and its mode. Returns false if no secret is mounted there.
     pub(super) fn remove_secret_file(&mut self, path: &str) -> bool {
         let mut volumes = self.volumes().to_vec();

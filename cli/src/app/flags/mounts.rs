@@ -21,10 +21,18 @@ pub(super) struct MountFlags {
     /// Remove a mount that --mount added; may be repeated. The volume keeps its data.
     #[arg(long, value_name = "PATH")]
     mount_rm: Vec<String>,
+
+    /// Give the image's VOLUME at this path no volume, so that its files end with each task; may be
+    /// repeated. The image's other VOLUMEs get volumes, as they do after `create --build`.
+    #[arg(long, value_name = "PATH")]
+    temporary: Vec<String>,
 }
 
 impl MountFlags {
     pub(super) fn write(&self, draft: &mut Draft) -> Result<(), Failure> {
+        for path in &self.temporary {
+            draft.add_temporary_path(path.trim_end_matches('/'));
+        }
         if self.mount.is_empty() && self.mount_rm.is_empty() {
             return Ok(());
         }
@@ -98,6 +106,14 @@ mod tests {
     use serde_json::json;
 
     use crate::app::flags::fixture::define;
+
+    #[test]
+    fn update_keeps_the_earlier_temporary_paths() {
+        let old = define(None, "--image a --role a --temporary /tmp/");
+        let settings = define(old, "--temporary /cache").unwrap().mezzo.image_volumes.unwrap();
+
+        assert_eq!(Vec::from_iter(settings.temporary), ["/cache", "/tmp"]);
+    }
 
     #[test]
     fn update_adds_changes_and_removes_mounts() {

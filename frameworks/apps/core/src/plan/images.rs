@@ -205,7 +205,7 @@ impl<'a> ImageChoice<'a> {
         let paths = Vec::from_iter(added.map(|mount| mount.path.as_str())).join(", ");
         if !paths.is_empty() && app.mezzo.overlap_writers {
             self.warnings.push(format!(
-                "{} stops before its replacement starts, because each replica has its own volume at {paths}; if those files need not last, list the path in x-mezzo.temporary",
+                "{} stops before its replacement starts, because each replica has its own volume at {paths}; if those files need not last, pass --temporary PATH, or list the path in a Compose file's x-mezzo.temporary",
                 app.id
             ));
         }

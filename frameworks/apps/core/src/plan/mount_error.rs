@@ -70,7 +70,7 @@ pub(crate) enum MountError {
     OldNotation(String),
     #[error(
         "{app} cannot keep the data of its image's VOLUME {paths}: {cause}; if that data may be \
-         lost, list the path in x-mezzo.temporary"
+         lost, pass --temporary PATH, or list the path in a Compose file's x-mezzo.temporary"
     )]
     ImageVolume { app: PathId, paths: String, cause: Invalid },
 }

@@ -121,7 +121,7 @@ impl<'a> VolumeEffects<'a> {
                 format!("to avoid a volume for files that no service changes, mount them with `:ro`, under a new local name once this plan is applied: {paths}")
             }),
             list(anonymous.map(|(mount, _)| &mount.name)).map(|paths| {
-                format!("to avoid a volume for data that may be lost, list its path in x-mezzo.temporary: {paths}")
+                format!("to avoid a volume for data that may be lost, pass its path to --temporary, or list it in a Compose file's x-mezzo.temporary: {paths}")
             }),
             names(|app| app.replicas_share_volume() && app.index_count() > 1).map(|apps| {
                 format!("all replicas share a volume, and thus one agent: {apps}; a volume with perReplica lets them spread")
