@@ -96,6 +96,9 @@ impl App {
             (&mut joined.mezzo.image_volumes, &earlier.mezzo.image_volumes)
         {
             own.declared.clone_from(&former.declared);
+        } else if earlier.mounts().iter().any(|mount| mount.from_image) {
+            // Without the setting, the next change would drop these mounts.
+            joined.mezzo.image_volumes.clone_from(&earlier.mezzo.image_volumes);
         }
 
         let has_known_ports =

@@ -116,3 +116,16 @@ fn rollback_restores_the_answer_about_the_earlier_image() {
 
     assert_eq!(later.with_release_of(&earlier), earlier);
 }
+
+#[test]
+fn rollback_to_volumes_of_the_image_restores_their_setting() {
+    let mut earlier = mounting(json!({}), json!({ "mezzo": { "imageVolumes": {} } })).unwrap();
+    let details = ImageDetails { volumes: ["/log".to_owned()].into(), ..Default::default() };
+    earlier.mezzo.image_volumes.as_mut().unwrap().declared =
+        Some(DeclaredImage::new("db".into(), &details));
+    earlier.mount_image_volumes();
+
+    let later = mounting(json!({}), json!({})).unwrap();
+
+    assert_eq!(later.with_release_of(&earlier).mezzo.image_volumes, earlier.mezzo.image_volumes);
+}
