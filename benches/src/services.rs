@@ -4,7 +4,7 @@ use std::process::Command;
 use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
-use mezzo_tests_harness::{Mirror, ServiceCluster, ServiceOptions, output};
+use mezzo_tests_harness::{Mirror, ServiceCluster, ServiceOptions, ServiceTestbed, output};
 
 use crate::conditions::Conditions;
 use crate::launch::Sizes;

@@ -19,7 +19,7 @@ mod yarn;
 mod zookeeper;
 
 use anyhow::{Result, ensure};
-use mezzo_tests_harness::ServiceCluster;
+use mezzo_tests_harness::{ServiceCluster, ServiceTestbed};
 use serde_json::Value;
 
 pub const EXAMPLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../frameworks/services/example");

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::Result;
-use mezzo_tests_harness::{ServiceCluster, ServiceOptions, output, python};
+use mezzo_tests_harness::{ServiceCluster, ServiceOptions, ServiceTestbed, output, python};
 
 use super::ledger::Ledger;
 use super::{certificates, faults, nodes, waits_because};

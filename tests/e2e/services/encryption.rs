@@ -4,7 +4,7 @@ use std::fs;
 
 use anyhow::Result;
 use mezzo_sdk::Master;
-use mezzo_tests_harness::{ServiceCluster, ServiceOptions};
+use mezzo_tests_harness::{ServiceCluster, ServiceOptions, ServiceTestbed};
 use serde_json::Value;
 
 use super::packages::VAULT;

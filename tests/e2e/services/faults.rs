@@ -2,7 +2,7 @@
 //! fault.
 
 use anyhow::{Context, Result, ensure};
-use mezzo_tests_harness::ServiceCluster;
+use mezzo_tests_harness::ServiceTestbed;
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
@@ -12,7 +12,7 @@ use super::{all_nodes, leader, nodes, waits_because};
 /// Injects all faults. `setting` is a `NAME=VALUE` that restarts the nodes of the type. Needs a
 /// spare agent.
 pub fn survive_all(
-    cluster: &mut ServiceCluster,
+    cluster: &mut impl ServiceTestbed,
     ledger: &mut Ledger,
     kind: &str,
     setting: &str,
@@ -28,7 +28,7 @@ pub fn survive_all(
 }
 
 pub fn kill_scheduler_during_update(
-    cluster: &mut ServiceCluster,
+    cluster: &mut impl ServiceTestbed,
     ledger: &mut Ledger,
     kind: &str,
     setting: &str,
@@ -37,12 +37,11 @@ pub fn kill_scheduler_during_update(
     cluster.mezzo(&format!("service update {} --set {setting}", ledger.service))?;
     cluster
         .wait_for(&ledger.service, |status| unchanged(status, &before, "task") < before.len())?;
-    cluster.kill_scheduler();
-    cluster.start_scheduler()?;
+    cluster.crash_scheduler()?;
     recover(cluster, ledger, &before, "task")
 }
 
-pub fn kill(cluster: &ServiceCluster, ledger: &mut Ledger, victims: &[Value]) -> Result<()> {
+pub fn kill(cluster: &impl ServiceTestbed, ledger: &mut Ledger, victims: &[Value]) -> Result<()> {
     for node in victims {
         // A deposed leader may have just exited by itself. `recover` checks that every task has
         // ended.
@@ -51,7 +50,11 @@ pub fn kill(cluster: &ServiceCluster, ledger: &mut Ledger, victims: &[Value]) ->
     recover(cluster, ledger, victims, "task")
 }
 
-pub fn partition_leader(cluster: &ServiceCluster, ledger: &mut Ledger, kind: &str) -> Result<()> {
+pub fn partition_leader(
+    cluster: &impl ServiceTestbed,
+    ledger: &mut Ledger,
+    kind: &str,
+) -> Result<()> {
     let victim = leader(&cluster.wait_until_ready(&ledger.service)?, kind);
     cluster.isolate(&victim, true)?;
     ledger.progress(cluster)?;
@@ -59,13 +62,21 @@ pub fn partition_leader(cluster: &ServiceCluster, ledger: &mut Ledger, kind: &st
     recover(cluster, ledger, &[], "task")
 }
 
-pub fn destroy_agent(cluster: &mut ServiceCluster, ledger: &mut Ledger, kind: &str) -> Result<()> {
+pub fn destroy_agent(
+    cluster: &mut impl ServiceTestbed,
+    ledger: &mut Ledger,
+    kind: &str,
+) -> Result<()> {
     let victim = leader(&cluster.wait_until_ready(&ledger.service)?, kind);
     cluster.destroy_agent(&victim)?;
     recover(cluster, ledger, &[victim], "id")
 }
 
-pub fn drain_two_agents(cluster: &ServiceCluster, ledger: &mut Ledger, kind: &str) -> Result<()> {
+pub fn drain_two_agents(
+    cluster: &impl ServiceTestbed,
+    ledger: &mut Ledger,
+    kind: &str,
+) -> Result<()> {
     let service = ledger.service.clone();
     let victims = nodes(&cluster.wait_until_ready(&service)?, kind);
     let agent = |index: usize| victims[index]["agent"].as_str().context("no agent");
@@ -74,13 +85,14 @@ pub fn drain_two_agents(cluster: &ServiceCluster, ledger: &mut Ledger, kind: &st
     let reactivate_when_drained = |agent: &str| {
         cluster.wait_for(&service, |status| is_drained(status, agent))?;
         // The master refuses until it has seen the end of the drain.
-        cluster.wait_for(&service, |_| cluster.mezzo(&format!("reactivate {agent}")).is_ok())
+        let reactivate = format!("reactivate {agent}");
+        cluster.wait_for(&service, |_| cluster.mezzo_as_operator(&reactivate).is_ok())
     };
 
-    cluster.mezzo(&format!("drain {first} --graceful --deadline 1h"))?;
+    cluster.mezzo_as_operator(&format!("drain {first} --graceful --deadline 1h"))?;
     cluster.wait_for(&service, |status| is_drained(status, first))?;
 
-    cluster.mezzo(&format!("drain {second} --graceful --deadline 1h"))?;
+    cluster.mezzo_as_operator(&format!("drain {second} --graceful --deadline 1h"))?;
     cluster.wait_for(&service, |status| waits_because(status, "is down for maintenance"))?;
     ledger.progress(cluster)?;
     ensure!(
@@ -99,7 +111,7 @@ fn is_drained(status: &Value, agent: &str) -> bool {
 
 /// Waits until each of the `victims` has a new value in `field`, and the service works again.
 fn recover(
-    cluster: &ServiceCluster,
+    cluster: &impl ServiceTestbed,
     ledger: &mut Ledger,
     victims: &[Value],
     field: &str,

@@ -4,7 +4,7 @@ mod suite {
     use std::path::Path;
 
     use anyhow::Result;
-    use mezzo_tests_harness::{ServiceCluster, ServiceOptions, python};
+    use mezzo_tests_harness::{ServiceCluster, ServiceOptions, ServiceTestbed, python};
 
     use crate::services::ledger::Ledger;
     use crate::services::{faults, nodes, waits_because};

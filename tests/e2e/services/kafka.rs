@@ -10,7 +10,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use mezzo_tests_harness::{Mirror, ServiceCluster, ServiceOptions, output, python};
+use mezzo_tests_harness::{Mirror, ServiceCluster, ServiceOptions, ServiceTestbed, output, python};
 use serde_json::Value;
 
 use super::ledger::Ledger;

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context, Result};
-use mezzo_tests_harness::ServiceCluster;
+use mezzo_tests_harness::ServiceTestbed;
 use serde_json::json;
 
 use super::certificates;
@@ -18,7 +18,7 @@ pub struct Ledger {
 impl Ledger {
     /// Runs `script` of this directory, and waits for the first writes.
     pub fn start(
-        cluster: &ServiceCluster,
+        cluster: &impl ServiceTestbed,
         service: &str,
         python: &Path,
         script: &str,
@@ -34,25 +34,25 @@ impl Ledger {
     }
 
     /// Waits until further writes are acknowledged. Returns the number of all acknowledged writes.
-    pub fn progress(&mut self, cluster: &ServiceCluster) -> Result<usize> {
+    pub fn progress(&mut self, cluster: &impl ServiceTestbed) -> Result<usize> {
         self.request(cluster, "progress")
     }
 
     /// Runs `mezzo service LINE`, and waits for the end of all plans and for further writes.
-    pub fn operate(&mut self, cluster: &ServiceCluster, line: &str) -> Result<usize> {
+    pub fn operate(&mut self, cluster: &impl ServiceTestbed, line: &str) -> Result<usize> {
         cluster.mezzo(&format!("service {line}"))?;
         cluster.wait_until_ready(&self.service)?;
         self.progress(cluster)
     }
 
     /// Checks that all acknowledged records exist, and that the check notices a deleted record.
-    pub fn verify(mut self, cluster: &ServiceCluster) -> Result<()> {
+    pub fn verify(mut self, cluster: &impl ServiceTestbed) -> Result<()> {
         let count = self.request(cluster, "verify")?;
         eprintln!("{} has kept all {count} acknowledged records", self.service);
         Ok(())
     }
 
-    fn request(&mut self, cluster: &ServiceCluster, command: &str) -> Result<usize> {
+    fn request(&mut self, cluster: &impl ServiceTestbed, command: &str) -> Result<usize> {
         let request = json!([command, cluster.endpoints(&self.service)?]);
         writeln!(self.client.stdin.as_mut().context("no stdin")?, "{request}")?;
         let mut line = String::new();

@@ -5,7 +5,7 @@ mod suite {
     use std::process::Command;
 
     use anyhow::{Context, Result, ensure};
-    use mezzo_tests_harness::{ServiceCluster, ServiceOptions, installed, output};
+    use mezzo_tests_harness::{ServiceCluster, ServiceOptions, ServiceTestbed, installed, output};
 
     use crate::services::ledger::Ledger;
     use crate::services::{faults, nodes, run_on_schedule, waits_because};
@@ -38,14 +38,9 @@ mod suite {
         Ledger::start(cluster, "db", &software("bin/python")?, "mysql_client.py")
     }
 
-    fn endpoint(cluster: &ServiceCluster, service: &str, name: &str) -> Result<String> {
-        let all = cluster.endpoints(service)?;
-        Ok(all["endpoints"][name].as_str().context("no such endpoint")?.to_owned())
-    }
-
     /// Runs `sql` as root on the newest member.
     fn query(cluster: &ServiceCluster, service: &str, sql: &str) -> Result<String> {
-        query_as(cluster, service, "root", &endpoint(cluster, service, "root_password")?, sql)
+        query_as(cluster, service, "root", &cluster.endpoint(service, "root_password")?, sql)
     }
 
     fn query_as(
@@ -55,7 +50,7 @@ mod suite {
         password: &str,
         sql: &str,
     ) -> Result<String> {
-        let addresses = endpoint(cluster, service, "addresses")?;
+        let addresses = cluster.endpoint(service, "addresses")?;
         let newest = addresses.rsplit(',').next().and_then(|member| member.split_once(':'));
         let (host, port) = newest.context("no member")?;
         let mut command = Command::new(software("server/bin/mysql")?);
@@ -108,9 +103,9 @@ mod suite {
 
         for (user, parameter) in [("app", "password"), ("root", "root_password")] {
             let log_in = |password: &str| query_as(&cluster, "db", user, password, RECORDS);
-            let old = endpoint(&cluster, "db", parameter)?;
+            let old = cluster.endpoint("db", parameter)?;
             ledger.operate(&cluster, &format!("update db --generate {parameter}"))?;
-            let new = endpoint(&cluster, "db", parameter)?;
+            let new = cluster.endpoint("db", parameter)?;
             log_in(&new)?;
             log_in(&old)?;
 
@@ -133,10 +128,10 @@ mod suite {
         })?;
 
         let saved = query(&cluster, "db", RECORDS)?;
-        let old = endpoint(&cluster, "db", "password")?;
+        let old = cluster.endpoint("db", "password")?;
         ledger.operate(&cluster, "update db --generate password")?;
         run_on_schedule(&cluster, "db", "backup")?;
-        let url = endpoint(&cluster, "db", "last_backup")?;
+        let url = cluster.endpoint("db", "last_backup")?;
         ledger.verify(&cluster)?;
         cluster.mezzo("service delete db --data")?;
 

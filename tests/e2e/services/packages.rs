@@ -4,7 +4,9 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use mezzo_tests_harness::{Registry, ServiceCluster, ServiceOptions, http_get, output};
+use mezzo_tests_harness::{
+    Registry, ServiceCluster, ServiceOptions, ServiceTestbed, http_get, output,
+};
 use serde_json::json;
 
 use super::{EXAMPLE, PROBE, nodes, waits_because};

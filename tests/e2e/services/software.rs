@@ -4,7 +4,9 @@ use std::fs;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use mezzo_tests_harness::{Registry, ServiceCluster, ServiceOptions, eventually, output};
+use mezzo_tests_harness::{
+    Registry, ServiceCluster, ServiceOptions, ServiceTestbed, eventually, output,
+};
 
 use super::packages::COPY_PROGRAMS;
 

@@ -3,7 +3,7 @@
 use std::fs;
 
 use anyhow::{Context, Result};
-use mezzo_tests_harness::{ServiceCluster, ServiceOptions, http_get};
+use mezzo_tests_harness::{ServiceCluster, ServiceOptions, ServiceTestbed, http_get};
 use serde_json::Value;
 
 use super::{GROWING, nodes, waits_because};

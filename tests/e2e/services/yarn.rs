@@ -5,7 +5,7 @@ mod suite {
     use std::process::Command;
 
     use anyhow::{Context, Result, ensure};
-    use mezzo_tests_harness::{ServiceCluster, ServiceOptions, output};
+    use mezzo_tests_harness::{ServiceCluster, ServiceOptions, ServiceTestbed, output};
     use serde_json::{Value, json};
 
     use crate::services::ledger::Ledger;

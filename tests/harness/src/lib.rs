@@ -51,7 +51,7 @@ pub use processes::{Daemon, Init, Programs};
 pub use python::{bash_with_downloads, installed, python};
 pub use registry::Registry;
 pub use s3::{S3Object, S3Server};
-pub use services::{ServiceCluster, ServiceOptions};
+pub use services::{JoinedServiceCluster, ServiceCluster, ServiceOptions, ServiceTestbed};
 pub use site::{Site, SiteOptions};
 pub use tab::Tab;
 pub use throttle::{Speed, Throttle};

@@ -224,13 +224,17 @@ fn state(pid: i32) -> Option<char> {
     stat_fields(pid)?.first()?.chars().next()
 }
 
+pub(crate) fn parent(pid: i32) -> Option<i32> {
+    stat_fields(pid)?.get(1)?.parse().ok()
+}
+
 /// Returns the start time of a process, in clock ticks since boot.
 fn start_time(pid: i32) -> u64 {
     let ticks = stat_fields(pid).and_then(|fields| fields.get(19)?.parse().ok());
     ticks.unwrap_or(u64::MAX)
 }
 
-fn environment_variable(pid: i32, wanted: &str) -> Option<String> {
+pub(crate) fn environment_variable(pid: i32, wanted: &str) -> Option<String> {
     let environment = std::fs::read(format!("/proc/{pid}/environ")).ok()?;
     let mut variables = environment.split(|byte| *byte == 0).map(String::from_utf8_lossy);
     variables.find_map(|variable| {

@@ -1,19 +1,22 @@
-//! A cluster for stateful services: [`ServiceCluster`].
+//! Clusters for stateful services. Tests of one system mostly use [`ServiceCluster`], which has
+//! only the daemons that a service needs. [`JoinedServiceCluster`] has all defaults of a real
+//! cluster.
+
+mod joined;
+mod testbed;
 
 use std::fs::File;
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
-use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, anyhow, bail, ensure};
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
+use anyhow::{Context, Result};
+use nix::sys::signal::Signal;
 use serde_json::Value;
 
-use crate::{Cluster, Mirror, Network, Options, Wait, binary, first_line, output, scaled_timeout};
-
-/// Plans take seconds or minutes, and their servers need the processors.
-const PAUSE_MAX: Duration = Duration::from_millis(500);
+pub use self::joined::JoinedServiceCluster;
+pub use self::testbed::ServiceTestbed;
+use self::testbed::recent_logs;
+use crate::{Cluster, Mirror, Network, Options, binary, first_line};
 
 /// Settings of a [`ServiceCluster`].
 #[derive(Clone, Debug, Default)]
@@ -99,12 +102,6 @@ impl ServiceCluster {
         Ok(cluster)
     }
 
-    /// Runs `action` in the network namespace of the clients, which does not resolve the names of
-    /// nodes.
-    pub fn as_client<T: Send>(&self, action: impl FnOnce() -> T + Send) -> T {
-        on_host(&self.network, 0, action)
-    }
-
     /// Starts a copy of the scheduler, and returns its `host:port`.
     pub fn start_scheduler(&mut self) -> Result<String> {
         let log = File::options()
@@ -133,22 +130,6 @@ impl ServiceCluster {
         }
     }
 
-    /// Runs `mezzo` with the words of `line`.
-    pub fn try_mezzo(&self, line: &str) -> Result<Output> {
-        self.as_client(|| self.master.mezzo(&Vec::from_iter(line.split_whitespace())))
-    }
-
-    /// Runs `mezzo` with the words of `line`, and returns its stdout if it succeeds.
-    pub fn mezzo(&self, line: &str) -> Result<String> {
-        let output = self.try_mezzo(line)?;
-        ensure!(
-            output.status.success(),
-            "mezzo {line}: {}",
-            String::from_utf8_lossy(&output.stderr)
-        );
-        Ok(String::from_utf8(output.stdout)?)
-    }
-
     /// Deploys a service with the profile `dev`, the host's programs, and the nodes of a type on
     /// different agents. `package` is a directory, absolute or in `frameworks/services/packages`.
     /// Returns the status.
@@ -163,70 +144,36 @@ impl ServiceCluster {
         self.wait_until_ready(name)
     }
 
-    /// Returns the status of a service, as the API reports it.
-    pub fn status(&self, name: &str) -> Result<Value> {
-        Ok(serde_json::from_str(&self.mezzo(&format!("service status {name} --output json"))?)?)
+    /// Returns the directories of the agents that still exist.
+    pub fn agent_directories(&self) -> impl Iterator<Item = &Path> {
+        self.agents.iter().flatten().map(Cluster::directory)
+    }
+}
+
+impl ServiceTestbed for ServiceCluster {
+    fn as_client<T: Send>(&self, action: impl FnOnce() -> T + Send) -> T {
+        on_host(&self.network, 0, action)
     }
 
-    /// Returns `{"endpoints": {NAME: VALUE}, "files": {NAME: TEXT}}`, with passwords.
-    pub fn endpoints(&self, name: &str) -> Result<Value> {
-        Ok(serde_json::from_str(
-            &self.mezzo(&format!("service endpoints {name} --secrets --output json"))?,
-        )?)
+    fn directory(&self) -> &Path {
+        self.master.directory()
     }
 
-    /// Waits up to ten minutes for a status that satisfies `condition`. Fails at once if a plan
-    /// fails.
-    pub fn wait_for(&self, name: &str, condition: impl Fn(&Value) -> bool) -> Result<Value> {
-        let start = Instant::now();
-        let mut reported = Value::Null;
-        let wait = Wait { timeout: scaled_timeout(600), pause_max: PAUSE_MAX };
-        let outcome = wait.until(&format!("the expected state of {name}"), || {
-            let status = match self.status(name) {
-                Ok(status) if !condition(&status) => status,
-                outcome => return Ok(outcome),
-            };
-
-            if status["reasons"] != reported {
-                reported = status["reasons"].clone();
-                eprintln!("{name} after {} s: {reported}", start.elapsed().as_secs());
-            }
-            if status["state"] == "failed" {
-                return Ok(Err(anyhow!("{name} has failed: {status}")));
-            }
-            bail!("the status is {status}")
-        });
-        outcome.and_then(|outcome| outcome).map_err(|error| anyhow!("{error:#}\n{}", self.logs()))
+    fn try_mezzo(&self, line: &str) -> Result<Output> {
+        self.as_client(|| self.master.mezzo(&Vec::from_iter(line.split_whitespace())))
     }
 
-    /// Waits until all plans have ended, and all nodes are ready or stopped on purpose.
-    pub fn wait_until_ready(&self, name: &str) -> Result<Value> {
-        self.wait_for(name, |status| status["state"] == "ready")
+    fn mezzo_as_operator(&self, line: &str) -> Result<String> {
+        self.mezzo(line)
     }
 
-    /// Returns the processes of a node, which is an element of the status' `nodes`.
-    pub fn processes(&self, node: &Value) -> Result<Vec<Pid>> {
-        let marker = format!("NODE_ID={}", node["id"].as_str().context("the node has no volume")?);
-        Ok(Vec::from_iter(std::fs::read_dir("/proc")?.flatten().filter_map(|entry| {
-            let environment = std::fs::read(entry.path().join("environ")).ok()?;
-            environment.split(|byte| *byte == 0).find(|variable| *variable == marker.as_bytes())?;
-            entry.file_name().to_str()?.parse().ok().map(Pid::from_raw)
-        })))
+    fn crash_scheduler(&mut self) -> Result<()> {
+        self.kill_scheduler();
+        self.start_scheduler().map(drop)
     }
 
-    /// Sends a signal to all processes of a node.
-    pub fn signal(&self, node: &Value, signal: Signal) -> Result<()> {
-        let pids = self.processes(node)?;
-        ensure!(
-            pids.into_iter().filter(|pid| kill(*pid, signal).is_ok()).count() > 0,
-            "{node} has no process"
-        );
-        Ok(())
-    }
-
-    /// Cuts a node's agent off from all other hosts, or connects it again. On loopback, freezes or
-    /// thaws the node.
-    pub fn isolate(&self, node: &Value, is_isolated: bool) -> Result<()> {
+    /// On loopback, freezes or thaws the node instead.
+    fn isolate(&self, node: &Value, is_isolated: bool) -> Result<()> {
         let Some(network) = &self.network else {
             return self.signal(node, if is_isolated { Signal::SIGSTOP } else { Signal::SIGCONT });
         };
@@ -235,30 +182,14 @@ impl ServiceCluster {
         network.cut(&Vec::from_iter(others.flat_map(|other| [(host, other), (other, host)])))
     }
 
-    /// Destroys a node's agent with its tasks and its disk, and marks the agent as gone.
-    pub fn destroy_agent(&mut self, node: &Value) -> Result<()> {
+    fn destroy_agent(&mut self, node: &Value) -> Result<()> {
         let number = agent_of(node)?;
         on_host(&self.network, number + 1, || self.agents[number] = None);
         self.mezzo(&format!("mark-agent-gone agent{number}")).map(drop)
     }
 
-    /// Returns the directories of the agents that still exist.
-    pub fn agent_directories(&self) -> impl Iterator<Item = &Path> {
-        self.agents.iter().flatten().map(Cluster::directory)
-    }
-
-    /// Returns the ends of the most recently written logs of daemons and tasks.
-    pub fn logs(&self) -> String {
-        let script = "find \"$@\" -name volumes -prune -o -type f -size +0 \\( -name 'std???' -o -name '[a-z]*.log' \\) \
-                      -printf '%T@ %p\\n' | sort -n | tail -n 12 | cut -d' ' -f2- | xargs -rd'\\n' tail -n 15 | cut -c-300";
-        let mut command = Command::new("sh");
-        command
-            .args(["-c", script, "sh"])
-            .arg(self.master.directory())
-            .args(self.agent_directories());
-        output(&mut command)
-            .map(|output| String::from_utf8_lossy(&output.stdout).into_owned())
-            .unwrap_or_default()
+    fn logs(&self) -> String {
+        recent_logs(self.agent_directories().chain([self.master.directory()]))
     }
 }
 
