@@ -12,6 +12,7 @@ mod kafka;
 mod ledger;
 mod mysql;
 mod packages;
+mod postgres;
 mod references;
 mod software;
 mod updates;
@@ -39,6 +40,11 @@ fn all_nodes(status: &Value) -> &[Value] {
 fn leader(status: &Value, kind: &str) -> Value {
     let leader = nodes(status, kind).into_iter().min_by_key(|node| node["leader"] != true);
     leader.expect("the type should have nodes")
+}
+
+/// Returns a field of a node that is a string.
+fn text(field: &Value) -> &str {
+    field.as_str().expect("the field should be a string")
 }
 
 /// Sets the parameter `PLAN_schedule` until the plan has succeeded.

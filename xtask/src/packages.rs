@@ -147,6 +147,9 @@ pub const COMPOSE: &[Package] = &[PEBBLE, PYTHON_VENV];
 /// Packages for the images of the suite `shop`.
 pub const SHOP: &[Package] = &[PYTHON_VENV];
 
+/// Packages for the client of the suite `postgres`.
+pub const POSTGRES: &[Package] = &[PYTHON_VENV];
+
 /// Packages for the suite `network`.
 pub const NETWORK: &[Package] = &[JDK, IPERF];
 

@@ -141,7 +141,13 @@ pub fn http_request(
 }
 
 /// Uses HTTP/1.0, so that the response is not chunked.
-fn send(address: &str, host: &str, method: &str, path: &str, body: &str) -> Result<TcpStream> {
+pub(crate) fn send(
+    address: &str,
+    host: &str,
+    method: &str,
+    path: &str,
+    body: &str,
+) -> Result<TcpStream> {
     let mut stream = TcpStream::connect(address)?;
     stream.set_read_timeout(Some(scaled_timeout(60)))?;
     let length = body.len();

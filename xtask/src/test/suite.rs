@@ -9,7 +9,7 @@ use super::selection::ECOSYSTEM;
 use crate::nextest::{Report, Run};
 use crate::packages::{
     BROWSER, BUILDS, CLIENTS, COMPOSE, DEBOOTSTRAP, DOCKER, GO, LIBMESOS, MUSL, NETWORK, PACKAGING,
-    PODMAN, ROUTER, SAMPLES, SHOP, SQLITE, SYSTEMD, VALGRIND, WINE,
+    PODMAN, POSTGRES, ROUTER, SAMPLES, SHOP, SQLITE, SYSTEMD, VALGRIND, WINE,
 };
 use crate::preflight::Requirement;
 use crate::scope::Scope;
@@ -86,6 +86,8 @@ pub enum Suite {
     Hdfs,
     /// Operate MySQL as a service, with faults
     Mysql,
+    /// Operate PostgreSQL as a service, with faults, and recover it to a point in time
+    Postgres,
     /// Operate Elasticsearch as a service, with faults
     Elasticsearch,
     /// Operate YARN as a service, with faults
@@ -187,6 +189,10 @@ impl Suite {
                 prebuilt::require_manager().context("install micromamba first")?;
                 host::prepare_to_test(&[SHOP])
             }
+            Suite::Postgres => {
+                prebuilt::require_manager().context("install micromamba first")?;
+                host::prepare_to_test(&[POSTGRES])
+            }
             Suite::Alerts => {
                 prebuilt::require_manager().context("install micromamba first")?;
                 host::prepare_to_test(&[])
@@ -264,6 +270,7 @@ impl Suite {
             | Suite::Cassandra
             | Suite::Hdfs
             | Suite::Mysql
+            | Suite::Postgres
             | Suite::Elasticsearch
             | Suite::Yarn => {
                 let filterset = format!("test(services::{name}::)");
