@@ -1,5 +1,6 @@
 //! Unpacks fetched archives.
 
+mod deb;
 mod lookup;
 
 use std::fs::File;
@@ -36,10 +37,12 @@ pub(crate) enum Kind {
     /// A single gzip-compressed file that is not a tar archive.
     Gzip,
     Zip,
+    /// A Debian package.
+    Deb,
 }
 
 impl Kind {
-    const EXTENSIONS: [(&'static str, Kind); 10] = [
+    const EXTENSIONS: [(&'static str, Kind); 11] = [
         (".tar", Kind::Tar),
         (".tar.gz", Kind::Tar),
         (".tgz", Kind::Tar),
@@ -50,6 +53,7 @@ impl Kind {
         (".tar.zst", Kind::Tar),
         (".gz", Kind::Gzip),
         (".zip", Kind::Zip),
+        (".deb", Kind::Deb),
     ];
 
     /// Returns `None` if the name has no archive extension.
@@ -73,16 +77,18 @@ pub(crate) fn unpack(
     context: &Context<'_>,
 ) -> Result<(), FetchFault> {
     file.rewind().map_err(FetchFault::BadArchive)?;
-    let input = Input::new(file, context.cancel);
+    let mut input = Input::new(file, context.cancel);
     let result = match kind {
         Kind::Zip => unpack_zip(&input, tree, evictor, context),
         Kind::Gzip => {
             let content = LimitedDecoder::new(MultiGzDecoder::new(input), context);
             unpack_gzip(content, name, tree, evictor)
         }
-        Kind::Tar => decoder::open(input, context).and_then(|content| {
-            unpack_tar(LimitedDecoder::new(content, context), tree, evictor, context)
-        }),
+        Kind::Tar => unpack_tar(input, tree, evictor, context),
+        Kind::Deb => deb::find_data(&mut input)
+            .and_then(|data| input.part(data))
+            .map_err(FetchFault::BadArchive)
+            .and_then(|data| unpack_tar(data, tree, evictor, context)),
     };
 
     // Check for cancellation first, because the decoders report a cancelled read as a damaged
@@ -105,11 +111,12 @@ fn unpack_gzip(
 }
 
 fn unpack_tar(
-    content: impl Read,
+    input: Input,
     tree: &Tree,
     evictor: &mut Evictor<'_>,
     context: &Context<'_>,
 ) -> Result<(), FetchFault> {
+    let content = LimitedDecoder::new(decoder::open(input, context)?, context);
     let mut reader = TarReader::new(BufReader::new(content)).without_sparse_files();
     let mut entries = 0;
     while let Some(entry) = reader.next_entry().map_err(tar_fault)? {

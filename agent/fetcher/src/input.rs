@@ -5,26 +5,35 @@
 //! members.
 
 use std::fs::File;
-use std::io::{self, Read, Seek, SeekFrom};
+use std::io::{self, Read, Seek, SeekFrom, Take};
+use std::ops::Range;
 
 use tokio_util::sync::CancellationToken;
 
 /// The file of an archive. Reads and seeks fail once the launch is cancelled.
 pub(crate) struct Input {
-    file: File,
+    file: Take<File>,
+    /// The part of the file that contains the archive.
+    range: Range<u64>,
     cancel: CancellationToken,
 }
 
 impl Input {
     pub(crate) fn new(file: File, cancel: &CancellationToken) -> Input {
-        Input { file, cancel: cancel.clone() }
+        Input { file: file.take(u64::MAX), range: 0..u64::MAX, cancel: cancel.clone() }
     }
 
     /// Returns a second handle to the file, and moves the position of both handles to the start.
     pub(crate) fn reopen(&self) -> io::Result<Input> {
-        let mut file = self.file.try_clone()?;
-        file.rewind()?;
-        Ok(Input::new(file, &self.cancel))
+        self.part(self.range.clone())
+    }
+
+    /// Like [`Self::reopen`], for an archive at `range` within the file. Seeks still refer to the
+    /// whole file, so only a tar archive can be read in this way.
+    pub(crate) fn part(&self, range: Range<u64>) -> io::Result<Input> {
+        let mut file = self.file.get_ref().try_clone()?;
+        file.seek(SeekFrom::Start(range.start))?;
+        Ok(Input { file: file.take(range.end - range.start), range, cancel: self.cancel.clone() })
     }
 
     fn check_cancelled(&self) -> io::Result<()> {
@@ -45,7 +54,7 @@ impl Read for Input {
 impl Seek for Input {
     fn seek(&mut self, position: SeekFrom) -> io::Result<u64> {
         self.check_cancelled()?;
-        self.file.seek(position)
+        self.file.get_mut().seek(position)
     }
 }
 

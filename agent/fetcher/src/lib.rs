@@ -248,7 +248,10 @@ fn fetch_one(
 
     let executable = uri.executable();
     tree.finish_file(&file, &name, if executable { 0o755 } else { mode }, None)?;
-    if let Some(kind) = archive_kind(uri, &name) {
+    // Mesos leaves a Debian package alone, so only `shared_uris`, which Mesos lacks, unpack it.
+    if let Some(kind) = archive_kind(uri, &name)
+        && (kind != Kind::Deb || tree.is_shared())
+    {
         let input = file.try_clone().map_err(FetchFault::ReadSource)?;
         archive::unpack(kind, input, &name, tree, evictor, context)?;
     }

@@ -26,7 +26,7 @@ const PERMISSIONS: u32 = 0o777;
 pub(crate) struct Tree {
     root: OwnedFd,
     owner: Option<(Uid, Gid)>,
-    follows_links: bool,
+    is_shared: bool,
 }
 
 impl Tree {
@@ -34,13 +34,17 @@ impl Tree {
         let flags = OFlag::O_PATH | OFlag::O_DIRECTORY | OFlag::O_CLOEXEC;
         let root = open(path, flags, Mode::empty()).map_err(|errno| fault("open", path, errno))?;
         let owner = user.map(|user| (Uid::from_raw(user.uid), Gid::from_raw(user.gid)));
-        Ok(Tree { root, owner, follows_links: true })
+        Ok(Tree { root, owner, is_shared: false })
     }
 
     /// Opens a directory of the cache. Paths through symbolic links are refused there, because they
     /// could nest directories more deeply than the cache can delete.
     pub(crate) fn open_shared(path: &Path) -> Result<Tree, FetchFault> {
-        Ok(Tree { follows_links: false, ..Tree::open(path, None)? })
+        Ok(Tree { is_shared: true, ..Tree::open(path, None)? })
+    }
+
+    pub(crate) fn is_shared(&self) -> bool {
+        self.is_shared
     }
 
     /// Creates an empty file for reading and writing, replacing any file or link of that name.
@@ -169,7 +173,7 @@ impl Tree {
 
     fn open_directory(&self, parent: &OwnedFd, path: &Path) -> Result<OwnedFd, Errno> {
         let mut how = beneath(OFlag::O_PATH | OFlag::O_DIRECTORY);
-        if !self.follows_links {
+        if self.is_shared {
             // `RESOLVE_NO_SYMLINKS` implies `RESOLVE_NO_MAGICLINKS`.
             how = how.resolve(ResolveFlag::RESOLVE_BENEATH | ResolveFlag::RESOLVE_NO_SYMLINKS);
         }

@@ -24,7 +24,7 @@ pub(crate) fn read_file(
     match kind {
         Kind::Tar => read_from_tar(input, path, context),
         Kind::Zip => read_from_zip(&input, path, context),
-        Kind::Gzip => Ok(None),
+        Kind::Gzip | Kind::Deb => Ok(None),
     }
 }
 

@@ -81,3 +81,43 @@ fn refused_archives_leave_no_files() {
         assert_eq!(fs::read_dir(fixture.directory.path().join("store/files")).unwrap().count(), 0);
     }
 }
+
+/// Serves a Debian package with the file `usr/bin/tool`, without its last `missing_bytes`.
+fn serve_debian_package(missing_bytes: usize) -> [Uri; 1] {
+    let mut data = tar::Builder::new(liblzma::write::XzEncoder::new(Vec::new(), 1));
+    let mut header = tar::Header::new_gnu();
+    header.set_mode(0o755);
+    header.set_size(4);
+    data.append_data(&mut header, "./usr/bin/tool", &b"tool"[..]).unwrap();
+    let data = data.into_inner().unwrap().finish().unwrap();
+
+    let mut package = b"!<arch>\n".to_vec();
+    for (name, content) in [
+        ("debian-binary", &b"2.0\n"[..]),
+        ("control.tar.xz", b"odd"),
+        ("data.tar.xz", &data),
+        ("_gpgorigin", b"signature"),
+    ] {
+        package.extend(format!("{name:48}{:<10}`\n", content.len()).bytes());
+        package.extend(content);
+        package.resize(package.len().next_multiple_of(2), b'\n');
+    }
+    package.truncate(package.len() - missing_bytes);
+
+    let server = serve(move |_, stream| respond(stream, "200 OK", "", &package));
+    [uri(&format!("{server}/tool_1.0_amd64.deb"))]
+}
+
+#[test]
+fn debian_package_is_unpacked_only_into_a_shared_directory() {
+    let fixture = Fixture::new();
+    let store = open_store(&fixture);
+    let uris = serve_debian_package(0);
+    let directory = share(&fixture, &store, &uris, ("shop", USER)).unwrap();
+    assert_eq!(fs::read(directory.join("usr/bin/tool")).unwrap(), b"tool");
+
+    fixture.fetch(uris[0].clone()).unwrap();
+    assert!(!fixture.sandbox().join("usr").exists());
+
+    share(&fixture, &store, &serve_debian_package(150), ("shop", USER)).unwrap_err();
+}
