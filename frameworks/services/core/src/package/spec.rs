@@ -48,6 +48,7 @@ pub(crate) struct NodeType {
     pub count: String,
     pub first_index: u32,
     pub parallel: bool,
+    pub scale_around_update: bool,
     pub resources: ResourceSpec,
     pub ports: Texts,
     pub env: Texts,

@@ -59,13 +59,23 @@ impl Service {
         plan.phases.extend(self.phases(work(Operation::Deploy), |node| {
             is_waiting(node) && node.mode == Mode::Bootstrap
         }));
+
+        let scales_around = |node: &Node| self.definition.type_of(node).scale_around_update;
+        let joins_late =
+            |node: &Node| node.mode == Mode::Join && !node.is_leaving && scales_around(node);
+        let leaves_early = |node: &Node| node.is_leaving && scales_around(node);
         plan.phases.extend(self.phases(work(Operation::Add), |node| {
-            is_waiting(node) && matches!(node.mode, Mode::Join | Mode::Replace)
+            is_waiting(node) && matches!(node.mode, Mode::Join | Mode::Replace) && !joins_late(node)
         }));
+        plan.phases.extend(self.phases(work(Operation::Remove), leaves_early));
         plan.phases.extend(self.phases(Work::Update, |node| {
             is_updating && node.is_outdated() && !node.is_leaving && !is_retried(node)
         }));
-        plan.phases.extend(self.phases(work(Operation::Remove), |node| node.is_leaving));
+        plan.phases
+            .extend(self.phases(work(Operation::Add), |node| is_waiting(node) && joins_late(node)));
+        plan.phases.extend(
+            self.phases(work(Operation::Remove), |node| node.is_leaving && !leaves_early(node)),
+        );
         plan.phases.retain(|phase| !phase.steps.is_empty());
 
         if !plan.phases.is_empty() || !plan.operations.is_empty() {

@@ -50,6 +50,23 @@ fn own_setting_restarts_only_its_node() {
 }
 
 #[test]
+fn update_can_remove_nodes_before_its_restarts_and_add_nodes_afterwards() {
+    let manifest = MANIFEST
+        .replace("count: nodes", "count: nodes\n    scale_around_update: true")
+        .replace("nodes.data | length", "parameters.nodes");
+    let mut world = World::new(0, &manifest);
+    world.finish();
+
+    world.set("nodes", 2).unwrap();
+    assert_eq!(stops(&world.finish()), ["data-2", "data-1", "data-0"]);
+
+    world.set("nodes", 3).unwrap();
+    let history = world.finish();
+    let (before_addition, _) = history.split_once("init data-3").unwrap();
+    assert_eq!(stops(before_addition).len(), 2, "{history}");
+}
+
+#[test]
 fn scaling_restarts_no_peer_and_reuses_no_index() {
     let mut world = World::deployed();
     world.set("nodes", 2).unwrap();
