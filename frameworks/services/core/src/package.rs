@@ -81,7 +81,13 @@ impl TryFrom<Files> for Package {
         let mut types = Vec::from_iter(spec.nodes.keys().cloned());
         types.sort_by_key(|kind| order.nodes.keys().position(|key| key == kind));
 
-        let common: BTreeMap<String, Parameter> = parse_yaml(include_str!("package/common.yaml"))?;
+        let mut common: BTreeMap<String, Parameter> =
+            parse_yaml(include_str!("package/common.yaml"))?;
+        if let Some(url) = &spec.mirror
+            && let Some(mirror) = common.get_mut("mirror")
+        {
+            mirror.default = Some(url.as_str().into());
+        }
         let redefined = common.keys().find(|name| spec.parameters.contains_key(*name)).cloned();
         spec.parameters.extend(common);
         spec.profiles

@@ -16,20 +16,21 @@ impl Software {
         let mut software = Software::default();
         for (line, number) in text.lines().zip(1..).filter(|(line, _)| !line.starts_with('#')) {
             match Vec::from_iter(line.split_whitespace())[..] {
-                [] | ["maven", _] => {}
+                [] | ["maven", _] | ["debian", _, _, ..] => {}
                 ["image", image] => software.image = Some(image.to_owned()),
                 ["file", sum, source]
                     if sum.len() == 64 && sum.bytes().all(|digit| digit.is_ascii_hexdigit()) =>
                 {
-                    software.uris.push(match source.strip_prefix("maven:") {
-                        Some(path) => {
+                    software.uris.push(match source.split_once(':') {
+                        Some(("maven" | "debian", path)) => {
                             format!("{}/{path}#sha256={sum}", mirror.trim_end_matches('/'))
                         }
-                        None => format!("{source}#sha256={sum}"),
+                        _ => format!("{source}#sha256={sum}"),
                     });
                 }
                 _ => {
-                    let message = "expected `image NAME`, `maven COORDINATES` or `file SHA256 URL`";
+                    let message = "expected `image NAME`, `maven COORDINATES`, \
+                        `debian SUITE PACKAGES` or `file SHA256 URL`";
                     return Err(PackageError::new(file, number, message));
                 }
             }

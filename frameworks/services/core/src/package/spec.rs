@@ -22,6 +22,7 @@ pub(crate) struct Spec {
     pub description: String,
     pub insecure: Option<String>,
     pub software: Option<String>,
+    pub mirror: Option<String>,
     pub parameters: BTreeMap<String, Parameter>,
     pub rules: Vec<Rule>,
     pub profiles: BTreeMap<String, Values>,
