@@ -124,7 +124,8 @@ pub use role::{
 };
 pub use scalar::{Scalar, ScalarError};
 pub use secret_name::{
-    SECRET_BYTES_MAX, SERVICE_SCHEME, SecretName, SecretNameError, service_role,
+    BACKUP_STORAGE_SECRET, SECRET_BYTES_MAX, SERVICE_SCHEME, SecretName, SecretNameError,
+    service_role,
 };
 pub use secrets::{ATTACHED_LOGIN_KEY, HasSecrets, pull_secrets, restore_references};
 pub use segment_names::{

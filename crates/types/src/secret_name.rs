@@ -14,6 +14,9 @@ pub const SECRET_BYTES_MAX: usize = 128 << 10;
 const NAME_BYTES_MAX: usize = 255;
 /// Start of the names `service://SERVICE/ENDPOINT`. No user's secret has such a name.
 pub const SERVICE_SCHEME: &str = "service://";
+/// The name under which the app scheduler copies a role's backup storage for the role's services.
+/// No user's secret has this name.
+pub const BACKUP_STORAGE_SECRET: &str = "backup://storage";
 
 /// `NAME` or `NAME@VERSION`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -68,6 +71,11 @@ impl SecretName {
     pub fn service(&self) -> Option<&str> {
         Some(self.name.strip_prefix(SERVICE_SCHEME)?.split_once('/')?.0)
     }
+
+    /// Returns whether a scheduler keeps the secret as a copy of its own state.
+    pub fn is_copy(&self) -> bool {
+        self.service().is_some() || self.name == BACKUP_STORAGE_SECRET
+    }
 }
 
 /// Returns the role of a service's own tasks. `parent` is the role of the apps that may refer to
@@ -94,7 +102,7 @@ impl FromStr for SecretName {
             if !is_part(service) || !is_part(endpoint) || version.is_some() {
                 return Err(SecretNameError::Service);
             }
-        } else if !name.split('/').all(is_part) {
+        } else if name != BACKUP_STORAGE_SECRET && !name.split('/').all(is_part) {
             return Err(SecretNameError::Syntax);
         }
 

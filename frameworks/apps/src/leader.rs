@@ -7,6 +7,7 @@ mod keep_waiters;
 mod pulls;
 pub(crate) mod quotas;
 mod state;
+mod storage_copies;
 mod subscribers;
 mod usage;
 mod wake;
@@ -122,6 +123,9 @@ impl Framework for Apps {
         state.masters_backup.store(term).await?;
         state.update_certificates(term).await?;
         state.notify(term).await?;
+        if state.master.is_some() && !term.is_read_only() {
+            state.storage_copies.publish(&state.core, &term.master).await;
+        }
         state.finish_round();
         Ok(())
     }

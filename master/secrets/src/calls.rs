@@ -98,9 +98,9 @@ impl Secrets {
                 return Ok(Stored { version: current.version, changed: false });
             }
 
-            // Apps always receive the current endpoint of a service, so earlier versions would only
-            // pile up.
-            if name.service().is_some() {
+            // Tasks always receive the current value of a copy, so earlier versions would only pile
+            // up.
+            if name.is_copy() {
                 changes.extend(
                     contents.catalog.matching(&role, &name).iter().cloned().map(Change::Delete),
                 );

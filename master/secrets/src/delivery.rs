@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use crate::Secrets;
 use crate::launch::Launch;
-use crate::services::is_app_scheduler;
+use crate::services::{is_app_scheduler, storage_role};
 use crate::store::Contents;
 
 /// Bytes of values for one top-level role and agent. The limits of the agent's queue count only the
@@ -69,12 +69,17 @@ impl Delivery {
             _ => return,
         };
         let contents = self.secrets.contents();
-        if !contents.catalog.has_role(role) {
+        let storage_role = framework.as_ref().and_then(|framework| storage_role(framework, role));
+        if !contents.catalog.has_role(role) && storage_role.is_none() {
             return;
         }
 
         let is_app = framework.as_ref().is_some_and(is_app_scheduler);
-        let mut launch = Launch { is_app, ..self.connection.launch(&contents, role, now_ns) };
+        let mut launch = Launch {
+            is_app,
+            storage_role: storage_role.map(str::to_owned),
+            ..self.connection.launch(&contents, role, now_ns)
+        };
         let (result, secrets_error) = match message {
             Message::RunTask(run) => (launch.fill_single(run), &mut run.secrets_error),
             Message::RunTaskGroup(run) => (launch.fill_group(run), &mut run.secrets_error),
@@ -94,6 +99,7 @@ impl Connection {
             contents,
             role: role.to_owned(),
             is_app: false,
+            storage_role: None,
             is_confidential: self.is_confidential,
             bucket: self.buckets.entry(top_level_role(role).to_owned()).or_default(),
             now_ns,

@@ -72,6 +72,16 @@ pub(crate) enum SecretError {
     )]
     NotAnApp(SecretName),
     #[error(
+        "only the app scheduler, with the principal 'marathon', may change the copy of a backup \
+         storage; use `mezzo backup storage`"
+    )]
+    StorageChange,
+    #[error(
+        "only the tasks of the service scheduler, with the principal 'services', receive the \
+         backup storage of their parent role"
+    )]
+    NotAService,
+    #[error(
         "secret '{0}' must contain a certificate chain and one unencrypted private key in PEM; \
          store the output of `cat fullchain.pem privkey.pem`"
     )]
@@ -118,7 +128,9 @@ impl From<SecretError> for Refusal {
             | SecretError::FastLaunches => RefusalKind::TooLarge,
             SecretError::NotAppScheduler
             | SecretError::NotServiceScheduler(_)
-            | SecretError::NotAnApp(_) => RefusalKind::Denied,
+            | SecretError::NotAnApp(_)
+            | SecretError::StorageChange
+            | SecretError::NotAService => RefusalKind::Denied,
             SecretError::NotFound { .. } => RefusalKind::NotFound,
             SecretError::PlaintextCall
             | SecretError::KeyMatches

@@ -3,13 +3,15 @@
 
 use bytes::Bytes;
 use mezzo_access::may_log_refusal;
+use mezzo_backups::{RoleStorage, StorageValue};
 use mezzo_limits::TokenBucket;
 use mezzo_proto::internal::v1::{RunTask, RunTaskGroup};
 use mezzo_proto::v1::image::Docker;
 use mezzo_proto::v1::secret::{Reference, Type, Value};
 use mezzo_proto::v1::{ContainerInfo, ExecutorInfo, Secret, TaskInfo};
 use mezzo_types::{
-    ATTACHED_LOGIN_KEY, DOCKER_HUB, HasSecrets, SecretName, pull_secrets, split_registry_host,
+    ATTACHED_LOGIN_KEY, BACKUP_STORAGE_SECRET, DOCKER_HUB, HasSecrets, SecretName, pull_secrets,
+    split_registry_host,
 };
 use prost::Message as _;
 
@@ -29,6 +31,8 @@ pub(crate) struct Launch<'a> {
     pub(crate) role: String,
     /// True if the launch comes from the app scheduler.
     pub(crate) is_app: bool,
+    /// The parent of `role`, if the launch comes from the service scheduler.
+    pub(crate) storage_role: Option<String>,
     pub(crate) is_confidential: bool,
     pub(crate) bucket: &'a mut TokenBucket,
     pub(crate) now_ns: u64,
@@ -110,6 +114,18 @@ impl Launch<'_> {
     }
 
     fn referenced_value(&mut self, reference: &Reference) -> Result<Option<Value>, SecretError> {
+        if reference.name == BACKUP_STORAGE_SECRET {
+            // A database must start even if its role has lost the storage.
+            return match self.storage_variable(reference.key()) {
+                Ok(None) | Err(SecretError::NotFound { .. } | SecretError::Unreadable { .. }) => {
+                    // A task whose size has not grown would keep its references.
+                    self.bytes += VALUE_OVERHEAD_BYTES;
+                    Ok(Some(Value::default()))
+                }
+                result => result,
+            };
+        }
+
         let Ok(name) = SecretName::from_reference(reference) else { return Ok(None) };
         if name.service().is_none() {
             return self.value(&name);
@@ -123,6 +139,23 @@ impl Launch<'_> {
         match self.value(&name)? {
             None => Err(SecretError::NotFound { role: self.role.clone(), name }),
             value => Ok(value),
+        }
+    }
+
+    /// Returns the value of one of [`RoleStorage::VARIABLES`].
+    fn storage_variable(&mut self, variable: &str) -> Result<Option<Value>, SecretError> {
+        let role = self.storage_role.clone().ok_or(SecretError::NotAService)?;
+        let name = SecretName { name: BACKUP_STORAGE_SECRET.to_owned(), version: None };
+        let copy = self.value_in(&role, &name)?;
+        let storage: Option<RoleStorage> =
+            copy.and_then(|copy| serde_json::from_slice(&copy.data).ok());
+
+        match storage.as_ref().and_then(|storage| storage.variable(variable)) {
+            Some(StorageValue::Text(text)) => Ok(Some(Value { data: text.to_owned().into() })),
+            Some(StorageValue::Secret { name, version }) => {
+                self.value_in(&role, &SecretName { name: name.to_owned(), version: Some(version) })
+            }
+            None => Ok(None),
         }
     }
 
@@ -168,10 +201,14 @@ impl Launch<'_> {
     }
 
     fn value(&mut self, name: &SecretName) -> Result<Option<Value>, SecretError> {
+        self.value_in(&self.role.clone(), name)
+    }
+
+    fn value_in(&mut self, role: &str, name: &SecretName) -> Result<Option<Value>, SecretError> {
         let catalog = &self.contents.catalog;
-        let Some(record) = catalog.find(&self.role, name) else {
-            if name.version.is_some() && catalog.knows(&self.role, &name.name) {
-                return Err(SecretError::NotFound { role: self.role.clone(), name: name.clone() });
+        let Some(record) = catalog.find(role, name) else {
+            if name.version.is_some() && catalog.knows(role, &name.name) {
+                return Err(SecretError::NotFound { role: role.to_owned(), name: name.clone() });
             }
             return Ok(None);
         };

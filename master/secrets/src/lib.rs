@@ -14,7 +14,7 @@
 //! | `calls` | the API, with permissions and the audit log |
 //! | `certificates` | certificates of routes, for the app scheduler |
 //! | `delivery`, `launch` | values and registry logins for tasks |
-//! | `services` | the rules for the names `service://SERVICE/ENDPOINT` |
+//! | `services` | the rules for the names `service://SERVICE/ENDPOINT` and `backup://storage` |
 //! | `state_values` | encrypted values in the state of frameworks |
 
 mod calls;

@@ -1,5 +1,6 @@
 //! Tests of the store on a real key-value store.
 
+mod backup_storage;
 mod certificates;
 mod keys;
 mod launches;

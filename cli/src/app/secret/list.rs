@@ -85,7 +85,9 @@ pub(super) async fn print(
     name: Option<&str>,
 ) -> Result<(), Failure> {
     let master = global.connect().await?;
-    let secrets = master.list_secrets(role).await?;
+    let mut secrets = master.list_secrets(role).await?;
+    // `mezzo backup storage` shows and changes this copy.
+    secrets.retain(|secret| secret.name != mezzo_types::BACKUP_STORAGE_SECRET);
 
     // The list must also work while the app scheduler is down.
     let served = timeout(USES_TIMEOUT, served_versions(global, &master, scheduler, &secrets)).await;

@@ -5,37 +5,12 @@
 
 use std::fmt;
 
-use mezzo_backups::{Repository, Snapshot, SnapshotId, Storage};
+pub use mezzo_backups::RoleStorage;
+use mezzo_backups::{Repository, Snapshot, SnapshotId};
 use serde::{Deserialize, Serialize};
 
 use crate::api::{Volume, VolumeState};
 use crate::{BackupMode, BackupPolicy, PathId, Seconds, Timestamp};
-
-/// The storage for the backups of a role. The role's secrets hold its keys.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct RoleStorage {
-    pub role: String,
-    pub storage: Storage,
-    /// The version of the secret [`PASSWORD_SECRET`](Self::PASSWORD_SECRET).
-    pub password_version: u64,
-    /// The version of the secret [`SECRET_KEY_SECRET`](Self::SECRET_KEY_SECRET).
-    pub secret_key_version: u64,
-}
-
-impl RoleStorage {
-    /// The name of the secret that holds the password of the backups.
-    pub const PASSWORD_SECRET: &str = "backup-password";
-    /// The name of the secret that holds the secret key of the storage.
-    pub const SECRET_KEY_SECRET: &str = "backup-secret-key";
-
-    /// Returns whether both storages hold the same snapshots, whatever their keys are.
-    pub fn has_place_of(&self, other: &RoleStorage) -> bool {
-        let [own, other] = [&self.storage, &other.storage];
-        own.endpoint_or_default() == other.endpoint_or_default()
-            && (&own.bucket, &own.prefix) == (&other.bucket, &other.prefix)
-    }
-}
 
 /// Volumes that are backed up and moved together: a set of a project's volumes, or the persistent
 /// volumes of one instance.

@@ -21,6 +21,7 @@ use tokio::time::Instant;
 use super::background::Background;
 use super::directory::{AgentList, Directory};
 use super::keep_waiters::KeepWaiters;
+use super::storage_copies::StorageCopies;
 use super::subscribers::Subscribers;
 use super::usage::UsageReader;
 use super::{image_calls, pulls};
@@ -47,6 +48,7 @@ pub(crate) struct State {
     pub(crate) keep_waiters: KeepWaiters,
     pub(crate) drained_agents: DrainedAgents,
     pub(crate) masters_backup: MastersBackupRecord,
+    pub(super) storage_copies: StorageCopies,
     pub(crate) settings: Settings,
     /// `host:port` of the master while the scheduler is subscribed.
     pub(crate) master: Option<String>,
@@ -137,6 +139,7 @@ impl State {
             keep_waiters: KeepWaiters::default(),
             drained_agents,
             masters_backup,
+            storage_copies: StorageCopies::default(),
             verified_hosts: BTreeSet::new(),
             node,
             settings,
@@ -162,7 +165,8 @@ impl State {
             self.notifier.poll_timeout(),
             self.notification_sender.poll_timeout(),
         ];
-        timeouts.into_iter().flatten().map(|time| self.clock.instant(time)).fold(latest, Ord::min)
+        let instants = timeouts.into_iter().flatten().map(|time| self.clock.instant(time));
+        instants.chain(self.storage_copies.deadline()).fold(latest, Ord::min)
     }
 
     /// Passes an event of the master to the core.
