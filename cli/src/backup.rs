@@ -24,7 +24,7 @@ pub(crate) struct BackupArguments {
 
 #[derive(Debug, clap::Subcommand)]
 enum BackupCommand {
-    /// Set, show or remove the bucket for the backups of a role's volumes.
+    /// Set, show or remove the bucket for the backups of a role's volumes and services.
     Storage(Box<StorageArguments>),
     /// Back up the masters' state to a bucket, from a master's machine.
     #[cfg(feature = "daemons")]

@@ -8,7 +8,8 @@ pub(super) mod schedulers;
 
 use mezzo_health::secrets::{self, MissingVersions};
 use mezzo_health::{
-    Conditions, Level, Owner, agents, backups, masters, memory, releases, tunnel, volumes,
+    Conditions, Level, Owner, agents, backups, masters, memory, now_seconds, releases,
+    service_backups, tunnel, volumes,
 };
 use mezzo_sdk::OperatorError;
 
@@ -75,6 +76,7 @@ pub(crate) async fn status(global: &Global) -> Result<u8, Failure> {
     }
     findings.extend(schedulers::images(global, &frameworks).await);
     findings.extend(schedulers::backups(global, &listed).await);
+    findings.extend(service_backups::findings(&services.items, now_seconds()));
     findings.extend(backups::unmanaged_data(&definitions));
     volumes.set_projects(listed);
     findings.extend(volumes.findings(|volume| {

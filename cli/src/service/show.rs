@@ -1,5 +1,6 @@
 //! Prints services, their plans and their endpoints.
 
+use mezzo_health::{now_seconds, service_backups};
 use mezzo_services_core::api::{Endpoints, NodeState, NodeStatus, ServiceState, ServiceStatus};
 use serde::Serialize;
 
@@ -87,7 +88,13 @@ pub(super) async fn status(client: &Client, name: &str) -> Result<(), Failure> {
     }
     let errors = last_error::of_nodes(client, &status).await;
     status.reasons.extend(errors);
-    let sections = [explanation(&status), table(&status.nodes), steps(&status)];
+
+    let backups = status
+        .backups
+        .iter()
+        .map(|backups| format!("backups: {}\n", service_backups::describe(backups, now_seconds())));
+    let heading = explanation(&status) + &String::from_iter(backups);
+    let sections = [heading, table(&status.nodes), steps(&status)];
     print_text(&format!("{}\n", sections.join("\n").trim_end()))
 }
 

@@ -24,6 +24,7 @@ mod project_volume;
 pub mod releases;
 pub mod routers;
 pub mod secrets;
+pub mod service_backups;
 pub mod service_scheduler;
 mod survey;
 mod tally;

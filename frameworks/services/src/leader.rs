@@ -20,6 +20,7 @@ use crate::encryption::Encryption;
 use crate::packages;
 use crate::references::References;
 use crate::server::Daemon;
+use crate::storages::Storages;
 
 /// The state that the leader's loop shares with request handlers.
 pub(crate) struct State {
@@ -28,6 +29,7 @@ pub(crate) struct State {
     pub(crate) clock: Clock,
     pub(crate) encryption: Encryption,
     pub(crate) references: References,
+    pub(crate) storages: Storages,
     pub(crate) journal_feed: JournalFeed,
     /// Signals the end of each round.
     pub(crate) rounds: watch::Sender<()>,
@@ -87,6 +89,7 @@ impl Framework for Services {
                 clock,
                 encryption: Encryption::default(),
                 references: References::default(),
+                storages: Storages::default(),
                 journal_feed: JournalFeed::default(),
                 rounds: watch::Sender::new(()),
             },
@@ -108,6 +111,7 @@ impl Framework for Services {
             Event::Disconnected { reason } => {
                 tracing::warn!(reason, "the service scheduler lost its connection to the master");
                 state.encryption.disconnected();
+                state.storages.invalidate();
                 Input::Disconnected
             }
             Event::Offers(offers) => Input::Offers(offers),
@@ -130,6 +134,12 @@ impl Framework for Services {
     async fn finish_round(&mut self, state: &mut State, term: &mut Term) -> Result<(), StateError> {
         state.core.handle_timeout(state.clock.now());
         state.encryption.check(&mut state.core, term).await?;
+        if state.core.is_subscribed()
+            && let Some(versions) =
+                state.storages.poll(state.core.storage_roles(), &term.master).await
+        {
+            state.core.handle(state.clock.now(), Input::Storages(versions));
+        }
 
         while let Some(effect) = state.core.poll_effect() {
             match effect {
@@ -165,10 +175,15 @@ impl Framework for Services {
 
     fn deadline(state: &State) -> Option<Instant> {
         let of_core = state.core.poll_timeout().map(|deadline| state.clock.instant(deadline));
-        [of_core, state.encryption.deadline(), state.references.deadline()]
-            .into_iter()
-            .flatten()
-            .min()
+        [
+            of_core,
+            state.encryption.deadline(),
+            state.references.deadline(),
+            state.storages.deadline(),
+        ]
+        .into_iter()
+        .flatten()
+        .min()
     }
 
     fn abdicates(state: &State) -> bool {

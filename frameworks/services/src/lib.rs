@@ -8,6 +8,7 @@
 //! | `leader` | the core's inputs and effects |
 //! | `encryption` | encryption of the records that contain passwords |
 //! | `references` | copies of the endpoints in the secret store, for apps |
+//! | `storages` | the versions of the roles' backup storages |
 //! | `api` | the REST API and its permissions |
 //! | `metrics` | gauges of each service |
 //! | `packages` | the built-in packages |
@@ -19,5 +20,6 @@ mod metrics;
 mod packages;
 mod references;
 mod server;
+mod storages;
 
 pub use server::{Flags, Server};

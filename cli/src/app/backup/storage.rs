@@ -4,10 +4,12 @@
 //! learns only their versions.
 
 use hyper::Method;
+use mezzo_access::SchedulerKind;
 use mezzo_apps_model::api::PREFIX;
 use mezzo_apps_model::backup::RoleStorage;
 use mezzo_apps_model::{PathId, role_flag};
 use mezzo_sdk::Master;
+use mezzo_services_core::api::{BackupStatus, ServiceStatus};
 use serde::Serialize;
 use serde_json::json;
 
@@ -17,6 +19,7 @@ use crate::app::domains::percent_encoded;
 use crate::app::{backup_facts, default_role_of_apps, show};
 use crate::arguments::Global;
 use crate::backup::{StorageFlags, generate_password, read_secret_key};
+use crate::client::scheduler::candidates;
 use crate::output::failure::{Failure, note, warn};
 
 #[derive(Debug, clap::Args)]
@@ -24,8 +27,8 @@ pub(crate) struct StorageArguments {
     #[command(subcommand)]
     command: StorageCommand,
 
-    /// Role whose volumes are backed up [default: the context's role, or else the default role of
-    /// apps]
+    /// Role whose volumes and services are backed up [default: the context's role, or else the
+    /// default role of apps]
     #[arg(long, global = true)]
     role: Option<String>,
 
@@ -45,7 +48,7 @@ enum StorageCommand {
     /// Stop using the storage. The backups stay in the bucket.
     #[command(alias = "remove", alias = "delete")]
     Rm {
-        /// Remove the storage even if apps have a schedule of backups.
+        /// Remove the storage even if apps or services have a schedule of backups.
         #[arg(long)]
         force: bool,
     },
@@ -171,11 +174,40 @@ async fn remove(client: &Client, role: &str, force: bool) -> Result<(), Failure>
         return Err(Failure::new(format!("the backups of {} would fail", state.set))
             .hint("end them with `mezzo app update NAME --backup off`, or confirm with --force"));
     }
+    if !force {
+        check_no_service_uses(client, role).await?;
+    }
 
     client.call::<()>(Method::DELETE, &path(role), None).await?;
     let text = format!("removed the storage of the role {role}\n");
     show::print(client, &current, &text)?;
     note(&format!("the backups stay in {}; keep their password", current.storage));
+    Ok(())
+}
+
+async fn check_no_service_uses(client: &Client, role: &str) -> Result<(), Failure> {
+    let kind = SchedulerKind::SERVICES;
+    let frameworks = client.global.connect().await?.frameworks().await?;
+    if candidates(kind, &frameworks).is_empty() {
+        return Ok(());
+    }
+
+    let scheduler = Client::new(&client.global, kind, None).await?;
+    let services: Vec<ServiceStatus> = scheduler.get("/v1/services").await.map_err(|error| {
+        Failure::from(error).hint("services may use the storage; to remove it anyway, pass --force")
+    })?;
+    for ServiceStatus { name, backups, .. } in services {
+        if let Some(BackupStatus { storage_role: Some(used), storage_parameter: Some(key), .. }) =
+            backups
+            && used == role
+        {
+            return Err(Failure::new(format!("the backups of the service {name} would fail"))
+                .hint(format!(
+                    "end them with `mezzo service update {name} --set {key}=false`, or confirm \
+                     with --force"
+                )));
+        }
+    }
     Ok(())
 }
 

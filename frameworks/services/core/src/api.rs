@@ -93,6 +93,10 @@ pub struct ServiceStatus {
     pub plans: Vec<PlanStatus>,
     /// Unix time in seconds at which each of the package's plans last succeeded.
     pub last_success: BTreeMap<String, i64>,
+    /// Absent unless the package has a plan `backup`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, ts(skip))]
+    pub backups: Option<BackupStatus>,
     /// Phrases for the effects of a request. Only the response to a dry run has them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub effects: Vec<String>,
@@ -114,9 +118,34 @@ impl ServiceStatus {
             nodes: Vec::new(),
             plans: Vec::new(),
             last_success: BTreeMap::new(),
+            backups: None,
             effects: Vec::new(),
         }
     }
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct BackupStatus {
+    pub state: BackupState,
+    /// Unix time in seconds at which the last good backup ended.
+    pub last_success: Option<i64>,
+    /// The boolean parameter that sends the backups to the role's storage, if the package has it.
+    pub storage_parameter: Option<String>,
+    /// The role whose storage receives the backups, while that parameter is true.
+    pub storage_role: Option<String>,
+}
+
+/// The state of a service's backups, from the worst to the best.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum BackupState {
+    /// The latest backup that has ended has failed.
+    Failed,
+    Overdue,
+    Unscheduled,
+    /// The first backup is still to come.
+    Pending,
+    Good,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

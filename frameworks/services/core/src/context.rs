@@ -14,7 +14,7 @@ use crate::ledger::Ledger;
 use crate::node::Node;
 use crate::records::Unreadable;
 use crate::unmanaged::Unmanaged;
-use crate::{Config, Effect, Service};
+use crate::{Config, Effect, Service, StorageVersion};
 
 pub(crate) type Engine = mezzo_instances::Engine<OwnerId, VolumeId>;
 pub(crate) type Services = BTreeMap<String, Service>;
@@ -33,6 +33,8 @@ pub(crate) struct Context {
     pub unreadable: BTreeMap<String, Unreadable>,
     /// True if the masters were ever restored from a backup, so that an unknown task may be wanted.
     pub was_restored: bool,
+    /// The backup storages that the shell has reported, by role.
+    pub storages: BTreeMap<String, StorageVersion>,
     /// The unanswered inverse offers.
     pub drains: BTreeMap<AgentId, Drain>,
     /// Number of events that have changed the problems of agents.

@@ -8,8 +8,9 @@ mod secrets;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use jiff::Timestamp;
 use mezzo_toolkit::Constraint;
-use mezzo_types::{service_role, validate_role};
+use mezzo_types::{Now, service_role, validate_role};
 use minijinja::context;
 use minijinja::value::Serde;
 use serde::{Deserialize, Serialize};
@@ -80,6 +81,7 @@ impl Definition {
             parameter.is_fixed()
                 || matches!(parameter.r#type, ParameterType::Service | ParameterType::Secret)
                 || self.package.is_count(name)
+                || spec.storage.as_ref().is_some_and(|storage| storage.backups == **name)
         };
         match settings.keys().find(is_shared) {
             Some(name) => Err(Error::Parameter(name.clone(), ValueError::NotPerNode)),
@@ -115,6 +117,40 @@ impl Definition {
         let constraints: Result<Vec<Constraint>, _> =
             texts.map(|text| text.trim().parse()).collect();
         constraints.map_err(|error| Error::Parameter("placement".to_owned(), error.into()))
+    }
+
+    /// Refuses a parameter of the type `time` that lies in the future, unless it is unchanged since
+    /// the definition `before`.
+    pub fn check_times(&self, before: Option<&Definition>, now: Now) -> Result<(), Error> {
+        for (name, text) in self.given(ParameterType::Time) {
+            let is_future = text
+                .parse::<Timestamp>()
+                .is_ok_and(|time| time.as_nanosecond() > i128::from(now.unix_ns));
+            if is_future && before.is_none_or(|before| before.text(name, None) != text) {
+                return Err(Error::Parameter(name.clone(), ValueError::Future(text.into())));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns whether backups go to the storage of the parent role.
+    pub fn writes_to_storage(&self) -> bool {
+        let storage = self.package.spec.storage.as_ref();
+        storage.and_then(|storage| self.parameters.get(&storage.backups)?.as_bool()) == Some(true)
+    }
+
+    /// Returns whether the tasks need the storage of the parent role. A restore needs it only
+    /// during the first deployment.
+    pub fn uses_storage(&self, is_deployed: bool) -> bool {
+        let storage = self.package.spec.storage.as_ref();
+        let restores = |condition: &String| {
+            let scope = context! { parameters => Serde(&self.parameters) };
+            self.package.holds(condition, &scope).unwrap_or(false)
+        };
+
+        self.writes_to_storage()
+            || (!is_deployed
+                && storage.and_then(|storage| storage.restore.as_ref()).is_some_and(restores))
     }
 
     /// Returns the parameters that name a service, each with that name.
@@ -207,6 +243,7 @@ impl Definition {
             "running": node.is_running(),
             "ready": node.is_ready(),
             "leader": node.is_leader(),
+            "needs_recovery": node.needs_recovery(),
             "operation": node.operation().map(|operation| operation.to_string()).unwrap_or_default(),
             "outputs": Value::from_iter(outputs.map(|name| (name, node.outputs.get(name).cloned()))),
         })

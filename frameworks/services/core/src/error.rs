@@ -179,6 +179,12 @@ pub enum ValueError {
     Above(f64, f64),
     #[error("{0} is not one of {1}")]
     Choice(Value, Box<Value>),
+    #[error(
+        "{0} is not a time with a zone; use the form '2027-01-04 10:15Z' or '2027-01-04 11:15:30+01:00'"
+    )]
+    Time(Value),
+    #[error("{0} is in the future; check the date and the zone")]
+    Future(Value),
     #[error("it has no default; pass a value with --set")]
     Missing,
     #[error("a password must not be empty")]

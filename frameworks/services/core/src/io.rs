@@ -8,7 +8,7 @@ use mezzo_proto::v1;
 use mezzo_types::{FrameworkId, OfferId};
 
 use crate::api::{Changes, NewNodes, NodeAction, NodeSelection, PlanAction};
-use crate::{Executor, Files};
+use crate::{Executor, Files, StorageVersion};
 
 /// Settings of the scheduler.
 #[derive(Clone, Debug, Default)]
@@ -25,7 +25,8 @@ pub struct Config {
     pub undecryptable_keys: BTreeSet<String>,
 }
 
-/// An event of the subscription. The scheduler acknowledges updates itself.
+/// An event of the subscription, or the result of a lookup. The scheduler acknowledges updates
+/// itself.
 #[derive(Clone, Debug)]
 pub enum Input {
     /// `is_local` is true if the master listens on loopback.
@@ -40,6 +41,8 @@ pub enum Input {
     Update(v1::TaskStatus),
     OperationUpdate(v1::OperationStatus),
     AgentConditions(v1::scheduler::event::AgentConditions),
+    /// The versions of the storages of [`storage_roles`](crate::Scheduler::storage_roles).
+    Storages(BTreeMap<String, StorageVersion>),
 }
 
 /// A request about one service; see [`Scheduler::draft`](crate::Scheduler::draft).

@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
+use mezzo_backups::RoleStorage;
 use mezzo_proto::v1;
 use mezzo_proto::v1::environment::{Variable, variable};
 use mezzo_proto::v1::volume::source::{self, SandboxPath, sandbox_path};
 use mezzo_toolkit::master_limits::{LAUNCH_BYTES_MAX, SizeError, check_size, check_task};
 use mezzo_toolkit::{Demand, PortDemand, VolumeDemand};
-use mezzo_types::Scalar;
+use mezzo_types::{BACKUP_STORAGE_SECRET, Scalar};
 
 use crate::definition::{Setup, Sizes};
 use crate::node::Node;
@@ -188,18 +189,18 @@ fn downloads(setup: &Setup) -> Vec<v1::command_info::Uri> {
 
 /// Passes all files and variables as secrets, which neither the API nor the sandbox reveals.
 fn task(name: String, command: v1::CommandInfo, setup: &Setup) -> v1::TaskInfo {
-    let variables = setup.env.iter().map(|(name, value)| Variable {
-        name: name.clone(),
-        r#type: Some(variable::Type::Secret as i32),
-        secret: Some(secret(value)),
-        value: None,
-    });
-    let environment = Some(v1::Environment { variables: variables.collect() });
+    let mut variables =
+        Vec::from_iter(setup.env.iter().map(|(name, value)| variable(name, secret(value))));
+    if setup.has_storage {
+        let storage = |name| variable(name, stored_secret(BACKUP_STORAGE_SECRET, Some(name)));
+        variables.extend(RoleStorage::VARIABLES.map(storage));
+    }
+    let environment = Some(v1::Environment { variables });
 
     let mut volumes =
         vec![pod_directory(DATA), pod_directory("pod"), file(".runner", secret(RUNNER))];
     volumes.extend(setup.files.iter().map(|(path, text)| file(path, secret(text))));
-    volumes.extend(setup.secrets.iter().map(|(path, name)| file(path, stored_secret(name))));
+    volumes.extend(setup.secrets.iter().map(|(path, name)| file(path, stored_secret(name, None))));
 
     let image = setup.software.image.clone().map(|name| v1::Image {
         r#type: v1::image::Type::Docker as i32,
@@ -228,9 +229,19 @@ fn secret(text: &str) -> v1::Secret {
     v1::Secret { r#type: Some(v1::secret::Type::Value as i32), value, reference: None }
 }
 
-fn stored_secret(name: &str) -> v1::Secret {
-    let reference = Some(v1::secret::Reference { name: name.to_owned(), key: None });
+fn stored_secret(name: &str, key: Option<&str>) -> v1::Secret {
+    let reference =
+        Some(v1::secret::Reference { name: name.to_owned(), key: key.map(str::to_owned) });
     v1::Secret { r#type: Some(v1::secret::Type::Reference as i32), value: None, reference }
+}
+
+fn variable(name: &str, content: v1::Secret) -> Variable {
+    Variable {
+        name: name.to_owned(),
+        r#type: Some(variable::Type::Secret as i32),
+        secret: Some(content),
+        value: None,
+    }
 }
 
 fn file(path: &str, content: v1::Secret) -> v1::Volume {

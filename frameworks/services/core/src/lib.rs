@@ -6,6 +6,7 @@
 //! | `package` | the format of packages: parsing, parameters and templates |
 //! | `definition`, `launch` | a package with values for its parameters, and its translation into tasks |
 //! | `release` | the configurations that nodes run, and that a rollback returns to |
+//! | `backups` | the use of a role's backup storage |
 //! | `ids` | the ids of services, volumes, operations and tasks |
 //! | `node`, `pod` | a node's identity and volume, and its tasks |
 //! | `plan`, `action` | plans, phases, steps, and the actions of each operation |
@@ -21,6 +22,7 @@
 
 mod action;
 pub mod api;
+mod backups;
 mod context;
 mod definition;
 mod draft;
@@ -41,6 +43,7 @@ mod service;
 mod typescript;
 mod unmanaged;
 
+pub use backups::{BACKUP_PLAN, StorageVersion};
 pub use draft::Draft;
 pub use error::{
     AdoptionError, Error, PackageError, PasswordError, RestoreError, ValueError, Violation,

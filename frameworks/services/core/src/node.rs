@@ -252,6 +252,10 @@ impl Node {
         self.readiness() > Some(Readiness::Ready)
     }
 
+    pub fn needs_recovery(&self) -> bool {
+        self.is_running() && self.pod.as_ref().is_some_and(|pod| pod.needs_recovery)
+    }
+
     pub fn is_outdated(&self) -> bool {
         let is_moved = |(name, port)| self.ports.get(name).is_some_and(|old| old != port);
         let grows = self

@@ -8,6 +8,8 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 /// The exit code with which `ready` reports a leader.
 const EXIT_LEADER: i32 = 10;
+/// The exit code of a leader that also asks for a recovery plan.
+const EXIT_NEEDS_RECOVERY: i32 = 11;
 
 /// A pod holds its node's volume until its last task ends. Its first group is the server with its
 /// sidecars, or a hook of a stopped node. Hooks join the pod of a running server.
@@ -21,6 +23,9 @@ pub(crate) struct Pod {
     /// True if the leader's DNS name points to the server.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_leader_name: bool,
+    /// True if the latest successful check has asked for a recovery plan.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub needs_recovery: bool,
     /// True if all tasks must end, to make way for a new pod.
     pub is_broken: bool,
     /// The tasks that have not ended, by id.
@@ -99,7 +104,12 @@ impl Pod {
     /// Applies the result of the command `ready`, if the status has a result.
     pub fn apply_check(&mut self, status: &v1::TaskStatus, unix_ns: i64) {
         let Some(check) = &status.check_status else { return };
-        let exit_code = check.command.and_then(|command| command.exit_code);
+        let mut exit_code = check.command.and_then(|command| command.exit_code);
+        if let Some(code @ (0 | EXIT_LEADER | EXIT_NEEDS_RECOVERY)) = exit_code {
+            self.needs_recovery = code == EXIT_NEEDS_RECOVERY;
+            exit_code = Some(code.min(EXIT_LEADER));
+        }
+
         self.readiness = match (exit_code, self.readiness) {
             (Some(0), _) => Readiness::Ready,
             (Some(EXIT_LEADER), leader @ Readiness::Leader { .. }) => leader,

@@ -55,6 +55,7 @@ impl Scheduler {
             unlisted: [].into(),
             unreadable: [].into(),
             was_restored: records.contains_key(RESTORED_KEY),
+            storages: [].into(),
             drains: [].into(),
             problem_changes: 0,
             effects: [].into(),
@@ -193,6 +194,12 @@ impl Scheduler {
         self.cx.engine.demands.contains(&OwnerId::Service(name.to_owned()))
     }
 
+    /// Returns the roles whose backup storages the shell must report.
+    pub fn storage_roles(&self) -> BTreeSet<&str> {
+        let writers = self.services().filter(|service| service.writes_to_storage());
+        writers.map(Service::parent_role).collect()
+    }
+
     /// Returns the reasons why services could not be read.
     pub fn restore_errors(&self) -> impl Iterator<Item = &RestoreError> {
         self.cx.unreadable.values().map(|unreadable| unreadable.error())
@@ -322,6 +329,12 @@ impl Scheduler {
                     (have_problems_changed && service.needs_offers())
                         || service.agents().any(|agent| former.contains_key(agent))
                 });
+            }
+            Input::Storages(storages) => {
+                if storages != self.cx.storages {
+                    self.cx.storages = storages;
+                    self.settle_where(Service::writes_to_storage);
+                }
             }
         }
 

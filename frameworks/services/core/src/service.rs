@@ -54,7 +54,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::IpAddr;
 
 use mezzo_toolkit::AgentProfile;
-use mezzo_types::{AgentId, SecretName};
+use mezzo_types::{AgentId, Now, SecretName};
 use serde::{Deserialize, Serialize};
 
 pub use self::adoption::Executor;
@@ -66,6 +66,7 @@ use self::offers::Need;
 pub(crate) use self::offers::REFUSAL;
 use self::schedules::Schedule;
 use crate::api::{Endpoints, PlanStatus};
+use crate::backups::StorageTrigger;
 use crate::context::{Context, Services};
 use crate::definition::Definition;
 use crate::ids::OwnerId;
@@ -90,6 +91,8 @@ pub struct Service {
     history: VecDeque<PlanStatus>,
     schedules: BTreeMap<String, Schedule>,
     last_success: BTreeMap<String, i64>,
+    #[serde(default, skip_serializing_if = "StorageTrigger::is_unused")]
+    storage_trigger: StorageTrigger,
     /// Volumes to destroy when they are offered. No other volume is ever destroyed.
     doomed: Vec<Volume>,
     /// True once the first deployment and the plans that follow it have ended.
@@ -146,6 +149,34 @@ impl Service {
     /// Returns the role of the service's reservations and tasks.
     pub fn role(&self) -> String {
         self.definition.role()
+    }
+
+    /// Returns the role of the service's owners, whose backup storage the service can use.
+    pub fn parent_role(&self) -> &str {
+        self.definition.text("role", None)
+    }
+
+    /// Refuses a new time in the future. `before` is the service without the change.
+    ///
+    /// # Errors
+    /// A changed parameter of the type `time` is later than `now`.
+    pub fn check_times(&self, before: Option<&Service>, now: Now) -> Result<(), Error> {
+        self.definition.check_times(before.map(Service::definition), now)
+    }
+
+    /// Returns whether the definition needs the backup storage of the parent role.
+    pub fn needs_storage(&self) -> bool {
+        !self.is_deleted() && self.definition.uses_storage(self.is_deployed)
+    }
+
+    /// Returns whether any task may receive that storage, also with an earlier release.
+    pub fn may_receive_storage(&self) -> bool {
+        let receives = |node| self.as_applied(node).0.uses_storage(self.is_deployed);
+        self.needs_storage() || self.nodes.values().any(receives)
+    }
+
+    pub(crate) fn writes_to_storage(&self) -> bool {
+        !self.is_deleted() && self.definition.writes_to_storage()
     }
 
     /// Returns the names of the services whose endpoints this service reads.

@@ -9,6 +9,7 @@ use mezzo_sdk::OperatorError;
 use mezzo_services_core::Error;
 
 use super::secrets::SecretError;
+use crate::storages::StorageError;
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ApiError {
@@ -22,6 +23,8 @@ pub(super) enum ApiError {
     Dispatch(#[from] DispatchError),
     #[error(transparent)]
     Secret(#[from] SecretError),
+    #[error(transparent)]
+    Storage(#[from] StorageError),
     #[error("could not list the pods on the master: {0}")]
     Master(#[from] OperatorError),
     #[error("services cannot be changed, because their passwords cannot be encrypted: {0}")]
@@ -60,10 +63,11 @@ impl IntoResponse for ApiError {
             ) => StatusCode::CONFLICT,
             Self::WrongKey(_) => StatusCode::CONFLICT,
             Self::Core(_)
+            | Self::Storage(StorageError::Missing(_))
             | Self::Secret(SecretError::Missing { .. } | SecretError::MissingVersion { .. }) => {
                 StatusCode::UNPROCESSABLE_ENTITY
             }
-            Self::Master(_) | Self::Secret(_) => StatusCode::SERVICE_UNAVAILABLE,
+            Self::Master(_) | Self::Secret(_) | Self::Storage(_) => StatusCode::SERVICE_UNAVAILABLE,
             Self::Denied(_) => StatusCode::FORBIDDEN,
             Self::Body(error) => error.status(),
             Self::Dispatch(error) => error.status(),

@@ -8,7 +8,7 @@ use mezzo_authorization::{AccessDenied, Action, Object};
 use mezzo_http_server::{BodyError, query_value, query_values, read_body};
 use mezzo_scheduler_shell::{DispatchError, Handle};
 use mezzo_services_core::api::{Changes, PackageSource};
-use mezzo_services_core::{Command, Draft, Package, Scheduler};
+use mezzo_services_core::{Command, Draft, Package, Scheduler, Service};
 use serde_json::{from_slice, from_value};
 use uuid::Uuid;
 
@@ -16,6 +16,7 @@ use super::secrets::NewSecrets;
 use super::{ApiError, Reply, check, flag, json, segments};
 use crate::leader::State;
 use crate::server::Daemon;
+use crate::storages;
 
 /// Maximum size of a request's body; enough for the largest package.
 const BODY_BYTES_MAX: usize = 512 << 10;
@@ -33,6 +34,7 @@ struct Submission {
     /// The services that a dry run regards as deleted.
     after: Vec<String>,
     has_pinned_secrets: bool,
+    has_found_storage: bool,
 }
 
 enum Outcome {
@@ -40,6 +42,8 @@ enum Outcome {
     /// The command is valid and permitted, but the leader's loop must not wait for the versions of
     /// these secrets.
     NeedsSecrets(NewSecrets),
+    /// The service begins to use the backup storage of this role, which must exist.
+    NeedsStorage(String),
 }
 
 pub(super) async fn answer(
@@ -78,17 +82,28 @@ pub(super) async fn answer(
 
     // The ACLs may have changed while the body was arriving.
     let caller = caller.refreshed();
-    let mut submission =
-        Submission { caller, name, command, is_dry_run, after, has_pinned_secrets: false };
+    let mut submission = Submission {
+        caller,
+        name,
+        command,
+        is_dry_run,
+        after,
+        has_pinned_secrets: false,
+        has_found_storage: false,
+    };
     loop {
         let attempt = submission.clone();
         match leader.write(move |state| apply(state, attempt)).await?? {
             Outcome::Answered(response) => return Ok(response),
             Outcome::NeedsSecrets(secrets) => {
                 secrets.pin(&leader.master, &mut submission.command).await?;
+                submission.has_pinned_secrets = true;
+            }
+            Outcome::NeedsStorage(role) => {
+                storages::require(&leader.master, &role).await?;
+                submission.has_found_storage = true;
             }
         }
-        submission.has_pinned_secrets = true;
     }
 }
 
@@ -132,9 +147,16 @@ fn parse(method: &Method, uri: &Uri, body: &[u8]) -> Result<Command, ApiError> {
 }
 
 fn apply(state: &mut State, submission: Submission) -> Result<Outcome, ApiError> {
-    let Submission { ref caller, ref name, command, is_dry_run, after, has_pinned_secrets } =
-        submission;
-    let State { core, daemon, clock, encryption, .. } = state;
+    let Submission {
+        ref caller,
+        ref name,
+        command,
+        is_dry_run,
+        after,
+        has_pinned_secrets,
+        has_found_storage,
+    } = submission;
+    let State { core, daemon, clock, encryption, storages, .. } = state;
 
     check_command(core, caller, name, &command)?;
     if !core.is_subscribed() {
@@ -174,12 +196,19 @@ fn apply(state: &mut State, submission: Submission) -> Result<Outcome, ApiError>
         caller.check(Action::RegisterFrameworks, Some(&draft.service.role()))?;
     } else {
         check_draft(daemon, core, caller, &draft)?;
+        draft.service.check_times(core.service(name).ok(), clock.now())?;
     }
 
     if !has_pinned_secrets
         && let Some(secrets) = NewSecrets::of(&draft.service, core.service(name).ok())
     {
         return Ok(Outcome::NeedsSecrets(secrets));
+    }
+    if draft.service.needs_storage() && !core.service(name).is_ok_and(Service::needs_storage) {
+        if !has_found_storage {
+            return Ok(Outcome::NeedsStorage(draft.service.parent_role().to_owned()));
+        }
+        storages.invalidate();
     }
     if is_dry_run {
         return json(&core.preview(&draft)).map(Outcome::Answered);
@@ -265,9 +294,14 @@ fn check_draft(
 
         let resizes =
             core.service(service.name()).is_ok_and(|old| service.enlarges_volumes_of(old));
+        let receives_storage = service.may_receive_storage();
         for launcher in scheduler.iter().chain([caller]) {
             if resizes {
                 launcher.check(Action::ResizeVolumes, Some(&service.role()))?;
+            }
+            // A framework in the parent role could read the storage's keys too.
+            if receives_storage {
+                launcher.check(Action::RegisterFrameworks, Some(service.parent_role()))?;
             }
             launcher.check_on(Action::RunTasks, Object::new(&daemon.user, &service.role()))?;
             let has_volumes = true;

@@ -40,6 +40,10 @@ pub(crate) struct Setup {
     /// fingerprints stay valid.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub secrets: Texts,
+    /// True if the master adds the variables of the backup storage. Omitted from fingerprints,
+    /// because a server that keeps running can do without them.
+    #[serde(skip)]
+    pub has_storage: bool,
 }
 
 impl Setup {
@@ -108,6 +112,7 @@ impl Definition {
             env,
             files: Files::new(),
             secrets: self.secret_files(),
+            has_storage: false,
         };
         setup.add_files("package", package.scripts());
         setup.add_files("conf", &package.render_files(&package.spec.files, scope)?);

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use jiff::Timestamp;
 use mezzo_types::SecretName;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -46,6 +47,7 @@ pub enum ParameterType {
     Integer,
     Number,
     Boolean,
+    Time,
     Password,
     Secret,
     Service,
@@ -71,6 +73,10 @@ impl Parameter {
             ParameterType::Integer => text.parse::<i64>().ok().map(Value::from),
             ParameterType::Number => text.parse().ok().map(Value::Number),
             ParameterType::Boolean => text.parse().ok().map(Value::Bool),
+            ParameterType::Time if !text.is_empty() => {
+                let time: Timestamp = text.parse().map_err(|_| ValueError::Time(given.clone()))?;
+                Some(time.to_string().into())
+            }
             _ => Some(Value::String(text)),
         };
         let value = value.ok_or_else(|| ValueError::Type(given.clone(), self.r#type))?;
@@ -89,6 +95,7 @@ impl Parameter {
             ParameterType::Integer => (self.min.unwrap_or(1.0) as i64).into(),
             ParameterType::Number => self.min.unwrap_or(1.0).into(),
             ParameterType::Boolean => false.into(),
+            ParameterType::Time => Timestamp::UNIX_EPOCH.to_string().into(),
             _ => "sample".into(),
         })
     }

@@ -31,9 +31,20 @@ pub(crate) struct Spec {
     pub nodes: BTreeMap<String, NodeType>,
     pub deploy_together: bool,
     pub plans: BTreeMap<String, PlanSpec>,
+    pub storage: Option<StorageSpec>,
     pub endpoints: Texts,
     pub client_files: Texts,
     pub warnings: Vec<String>,
+}
+
+/// The conditions under which tasks receive the backup storage of the service's parent role.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct StorageSpec {
+    /// The name of the boolean parameter that sends backups to the storage.
+    pub backups: String,
+    /// An expression that is true if the first deployment reads a backup from the storage.
+    pub restore: Option<String>,
 }
 
 #[derive(Debug, Deserialize)]

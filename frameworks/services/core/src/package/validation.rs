@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use super::spec::PlanSpec;
+use super::spec::{PlanSpec, StorageSpec};
 use super::{
     NodeType, Package, Parameter, ParameterType, TaskSpec, Texts, accept_all, complete, complexity,
     describe,
 };
+use crate::backups::BACKUP_PLAN;
 use crate::{PackageError, Values};
 
 /// Limits that bound the size of a service's record.
@@ -69,6 +70,9 @@ pub(super) fn validate(package: &Package) -> Outcome {
     }
     for (name, plan) in &spec.plans {
         root.at("plans").at(name).plan(plan)?;
+    }
+    if let Some(storage) = &spec.storage {
+        root.at("storage").storage(storage)?;
     }
     Ok(())
 }
@@ -211,6 +215,22 @@ impl<'a> Place<'a> {
             self.task(task)?;
         }
         Ok(())
+    }
+
+    fn storage(&self, storage: &StorageSpec) -> Outcome {
+        self.at("backups").require(
+            self.has_parameter(&storage.backups, ParameterType::Boolean),
+            "must name a boolean parameter",
+        )?;
+        if let Some(source) = &storage.restore {
+            self.at("restore").expression(source)?;
+        }
+
+        let plan = self.package.spec.plans.get(BACKUP_PLAN);
+        self.require(
+            plan.is_some_and(|plan| !plan.schedule.is_empty()),
+            "needs a plan `backup` with a schedule",
+        )
     }
 
     fn task(&self, task: &'a TaskSpec) -> Outcome {

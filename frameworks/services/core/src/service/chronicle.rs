@@ -8,6 +8,7 @@ use mezzo_journal::{Entry, Health, Kind, Note, Subject, SubjectKind};
 use super::Service;
 use crate::StepState;
 use crate::api::{NodeState, PlanState};
+use crate::backups::BACKUP_PLAN;
 use crate::context::Context;
 use crate::node::Node;
 use crate::plan::Step;
@@ -86,7 +87,9 @@ impl Chronicle {
 
         for plan in plans_with_problems(name, cx) {
             let exists = service.plans.iter().any(|other| other.header.name == plan);
-            if !exists && !overdue.contains(&plan.as_str()) {
+            // Only a good backup ends the problem of scheduled backups.
+            let awaits_success = plan == BACKUP_PLAN && service.schedules.contains_key(&plan);
+            if !exists && !awaits_success && !overdue.contains(&plan.as_str()) {
                 cx.journal.end(cx.now, &plan_key(name, &plan), "cancelled or replaced");
             }
         }
@@ -167,7 +170,7 @@ fn describe(node: &Node) -> String {
     format!("{} on {} {state}", node.name, volume.agent.hostname)
 }
 
-fn plan_key(service: &str, plan: &str) -> String {
+pub(super) fn plan_key(service: &str, plan: &str) -> String {
     format!("plan:{service}/{plan}")
 }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::{Deletion, Schedule, Service};
 use crate::api::{NewNodes, NodeAction, NodeSelection, PlanAction};
+use crate::backups::BACKUP_PLAN;
 use crate::node::{Goal, Mode, Node};
 use crate::plan::{Origin, Plan, Work};
 use crate::release::Layout;
@@ -48,6 +49,10 @@ impl Service {
             self.schedules.entry(plan).or_insert(Schedule::new(cron));
         }
 
+        if !self.definition.writes_to_storage() {
+            self.end_backups_to_storage();
+        }
+
         let package = Arc::clone(&self.definition.package);
         self.last_success.retain(|plan, _| package.spec.plans.contains_key(plan));
         for (name, kind) in &package.spec.nodes {
@@ -65,6 +70,14 @@ impl Service {
         }
 
         self.record_release()
+    }
+
+    /// Drops an unfinished backup to the storage, which could only fail now. A service that turns
+    /// these backups on again begins with a backup.
+    fn end_backups_to_storage(&mut self) {
+        if !std::mem::take(&mut self.storage_trigger).is_unused() {
+            self.plans.retain(|plan| plan.header.name != BACKUP_PLAN);
+        }
     }
 
     pub(super) fn staying(&self, kind: &str) -> usize {
@@ -331,6 +344,7 @@ impl Service {
         self.deletion =
             self.deletion.max(Some(if data { Deletion::DeleteData } else { Deletion::KeepData }));
         self.plans.clear();
+        self.end_backups_to_storage();
         self.restore.take_if(|restore| restore.is_held);
         for node in self.nodes.values_mut() {
             node.goal = Goal::Held;

@@ -211,6 +211,7 @@ impl Service {
         cx: &Context,
     ) -> Result<(Sizes, Setup), Error> {
         let mut setup = definition.setup(node, scope)?;
+        setup.has_storage = definition.uses_storage(self.is_deployed);
         for (parameter, name) in definition.uses() {
             let used = cx.services.get(name).ok_or_else(|| Error::Unreadable(name.to_owned()))?;
             setup.add_files(

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::Service;
+use crate::backups::BACKUP_PLAN;
 use crate::context::Context;
 use crate::node::{Goal, Mode, Node};
 use crate::package::complete;
@@ -199,11 +200,24 @@ impl Service {
         }
 
         self.trigger_rotations();
+        self.trigger_backup(cx);
         if self.is_deployed {
             self.trigger_schedules(cx);
         }
         if self.nodes.values().any(|node| node.mode == Mode::Restart) {
             self.trigger_recoveries(cx);
+        }
+    }
+
+    fn trigger_backup(&mut self, cx: &Context) {
+        let Some(&version) = cx.storages.get(self.parent_role()) else { return };
+
+        // A backup that is still running has the earlier storage, so the new backup follows it.
+        if self.writes_to_storage()
+            && let Some(origin) = self.storage_trigger.due(version)
+            && self.run_plan(BACKUP_PLAN, origin, &Values::new()).is_ok()
+        {
+            self.storage_trigger.started(version);
         }
     }
 

@@ -1,17 +1,20 @@
 //! Describes a service, and explains why it waits.
 
+use mezzo_journal::Kind;
 use mezzo_toolkit::mark_gone_advice;
 use mezzo_types::Now;
 
+use super::chronicle::plan_key;
 use super::conditions::describe_silence;
 use super::turns::blocker;
 use super::{Deletion, Service};
 use crate::StepState;
 use crate::action::{Action, Invocation};
 use crate::api::{
-    NodeState, NodeStatus, PhaseStatus, PlanState, PlanStatus, ServiceState, ServiceStatus,
-    StepStatus,
+    BackupState, BackupStatus, NodeState, NodeStatus, PhaseStatus, PlanState, PlanStatus,
+    ServiceState, ServiceStatus, StepStatus,
 };
+use crate::backups::BACKUP_PLAN;
 use crate::context::{Context, Services};
 use crate::definition::mask_urls;
 use crate::node::{Node, Volume};
@@ -47,8 +50,42 @@ impl Service {
             plans: self.plans.iter().map(plan_status).chain(self.history.iter().cloned()).collect(),
             held: self.is_held(),
             last_success: self.last_success.clone(),
+            backups: self.backup_status(now, cx),
             effects: Vec::new(),
         }
+    }
+
+    fn backup_status(&self, now: Now, cx: &Context) -> Option<BackupStatus> {
+        if self.is_deleted() || !self.definition.package.spec.plans.contains_key(BACKUP_PLAN) {
+            return None;
+        }
+
+        // The journal's problem lasts until a backup succeeds.
+        let problem = cx.journal.open_problem(&plan_key(self.name(), BACKUP_PLAN));
+        let last_success = self.last_success.get(BACKUP_PLAN).copied();
+        let state = if !self.schedules.contains_key(BACKUP_PLAN) {
+            // A service that has never started has no data to lose.
+            if !self.is_deployed {
+                return None;
+            }
+            BackupState::Unscheduled
+        } else if problem.is_some_and(|problem| problem.kind == Kind::PlanFailed) {
+            BackupState::Failed
+        } else if problem.is_some() || self.overdue_plans(now).contains(&BACKUP_PLAN) {
+            BackupState::Overdue
+        } else if last_success.is_none() {
+            BackupState::Pending
+        } else {
+            BackupState::Good
+        };
+
+        let storage = self.definition.package.spec.storage.as_ref();
+        Some(BackupStatus {
+            state,
+            last_success,
+            storage_parameter: storage.map(|storage| storage.backups.clone()),
+            storage_role: self.writes_to_storage().then(|| self.parent_role().to_owned()),
+        })
     }
 
     /// Returns the used service that must be deployed before this service, or whose record is

@@ -10,6 +10,7 @@ use std::time::Duration;
 use super::Service;
 use crate::action::{Action, Invocation, update_actions};
 use crate::api::{PlanState, PlanStatus};
+use crate::backups::BACKUP_PLAN;
 use crate::context::Context;
 use crate::node::{Goal, Mode, Node};
 use crate::plan::{Header, Origin, Patience, Plan, Step, Work};
@@ -50,8 +51,11 @@ impl Service {
             self.finish(plan, cx);
         }
 
-        let is_deploying =
-            |plan: &Plan| matches!(plan.header.origin, Origin::Configuration | Origin::Sequel);
+        // A service serves its clients during its first backup, and even if that backup fails.
+        let is_deploying = |plan: &Plan| match plan.header.origin {
+            Origin::Sequel => plan.header.name != BACKUP_PLAN,
+            origin => origin == Origin::Configuration,
+        };
         self.is_deployed |= !self.plans.iter().any(is_deploying)
             && self.nodes.values().all(|node| node.mode != Mode::Bootstrap);
         has_changed

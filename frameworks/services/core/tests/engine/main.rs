@@ -1,6 +1,7 @@
 //! Tests of the engine against a model of a cluster.
 
 mod admission;
+mod backups;
 mod checker;
 mod cluster;
 mod demands;

@@ -8,8 +8,8 @@ use mezzo_services_core::{Command, Config, Error, Scheduler};
 use mezzo_types::Now;
 use serde_json::Value;
 
-use crate::simulation;
 use crate::world::{MANIFEST, Store, World, creation};
+use crate::{backups, simulation};
 
 const SAMPLES: &str = include_str!("records.jsonl");
 
@@ -100,9 +100,11 @@ fn empty_update_after_an_upgrade_restarts_nothing() {
 #[test]
 #[expect(clippy::disallowed_methods, reason = "records samples")]
 fn every_stored_field_has_a_sample() {
-    let mut world = World::new(0, MANIFEST);
+    let mut world = World::new(0, &backups::manifest());
     world.set("schedule", "0 3 * * *").unwrap();
     world.finish();
+    let leader = world.cluster.find("server", "data-0").unwrap();
+    world.cluster.check(&leader, backups::NEEDS_RECOVERY);
     world.cluster.is_cleanup_stuck = true;
     let server = world.cluster.find("server", "data-1").unwrap();
     world.cluster.delay_exit(&server, 0);

@@ -6,7 +6,7 @@ use mezzo_services_core::api::{NewNodes, NodeAction, NodeSelection, PlanAction};
 use mezzo_services_core::{Command, Error, Values};
 use serde_json::Value;
 
-use crate::world::{BROKEN, CRASHING, MANIFEST, World, creation};
+use crate::world::{BROKEN, CRASHING, World, creation};
 
 const VERSIONS: [u64; 5] = [1, 2, 3, BROKEN, CRASHING];
 
@@ -128,7 +128,7 @@ fn delete_and_revive(world: &mut World) -> Result<(), Error> {
     let seconds = world.random(8);
     world.wait(seconds);
     world.checker.deadly.clear();
-    let outcome = world.command(Command::Create(creation(MANIFEST)));
+    let outcome = world.command(Command::Create(creation(&world.manifest)));
     world.checker.allows_stops = false;
     world.checker.stopped.clear();
     outcome

@@ -4,6 +4,7 @@ use mezzo_proto::v1::TaskState::TaskRunning;
 use mezzo_services_core::Command;
 use mezzo_services_core::api::{NodeAction, NodeState, PlanAction, ServiceState};
 
+use crate::backups;
 use crate::cluster::{AGENTS, Condition, agent_resources};
 use crate::requests::{request, set_own_version};
 use crate::world::{BROKEN, CRASHING, MANIFEST, Store, World};
@@ -16,12 +17,16 @@ const REPAIRS: usize = 100;
 /// have found bugs.
 const FIRST_MACHINE_SEED: u64 = 900;
 
+/// The first seed whose package makes backups to a storage.
+const FIRST_BACKUP_SEED: u64 = 950;
+
 /// Seeds that have found bugs.
 const REGRESSIONS: [u64; 6] = [68, 236, 396, 713, 880, 931];
 
 #[test]
 fn invariants_hold_and_service_converges() {
-    run_all((0..4).chain((FIRST_MACHINE_SEED..).take(4)).chain(REGRESSIONS));
+    let samples = [0, FIRST_MACHINE_SEED, FIRST_BACKUP_SEED].map(|first| (first..).take(4));
+    run_all(samples.into_iter().flatten().chain(REGRESSIONS));
 }
 
 /// The suite `seeds`.
@@ -50,7 +55,8 @@ pub fn stores(seed: u64) -> Vec<Store> {
 }
 
 fn run(seed: u64) {
-    simulate(&mut World::new(seed, MANIFEST), seed);
+    let manifest = if seed >= FIRST_BACKUP_SEED { &backups::manifest() } else { MANIFEST };
+    simulate(&mut World::new(seed, manifest), seed);
 }
 
 fn simulate(world: &mut World, seed: u64) {
@@ -74,9 +80,15 @@ fn simulate(world: &mut World, seed: u64) {
             }
             machine_fault(world);
         }
+        if seed >= FIRST_BACKUP_SEED {
+            backups::disturb(world);
+        }
     }
 
     converge(world);
+    if seed >= FIRST_BACKUP_SEED {
+        backups::check_at_rest(world);
+    }
     crate::journal::check_at_rest(world);
     delete(world);
 }

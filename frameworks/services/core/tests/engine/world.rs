@@ -9,7 +9,9 @@ use mezzo_services_core::api::{
     Changes, NodeAction, NodeSelection, NodeState, NodeStatus, PackageSource, PlanAction,
     ServiceState, ServiceStatus,
 };
-use mezzo_services_core::{Command, Config, Effect, Error, Files, Input, Scheduler};
+use mezzo_services_core::{
+    Command, Config, Effect, Error, Files, Input, Scheduler, StorageVersion,
+};
 use mezzo_types::Now;
 use serde_json::Value;
 
@@ -35,6 +37,10 @@ pub struct World {
     pub exit_codes: BTreeMap<&'static str, i32>,
     /// Probability with which the scheduler crashes between a write and its calls.
     pub failover_percent: u64,
+    /// The backup storage of each role.
+    pub storage: StorageVersion,
+    /// The package with which the service was created.
+    pub manifest: String,
     pub now: Now,
     pub store: Store,
     /// The store after each write, if a test asks for it.
@@ -67,6 +73,8 @@ impl World {
             names: [].into(),
             exit_codes: [].into(),
             failover_percent: 0,
+            storage: StorageVersion(1),
+            manifest: manifest.to_owned(),
             now,
             store,
             snapshots: None,
@@ -227,6 +235,9 @@ impl World {
     pub fn tick(&mut self) {
         self.now = self.now.advanced(Duration::from_secs(1));
         self.scheduler.handle_timeout(self.now);
+        let roles = self.scheduler.storage_roles().into_iter();
+        let storages = roles.map(|role| (role.to_owned(), self.storage)).collect();
+        self.scheduler.handle(self.now, Input::Storages(storages));
         self.flush();
 
         self.cluster.allocate();
