@@ -23,7 +23,7 @@ pub(crate) use self::secrets::{mask_urls, passwords, redact};
 use crate::ids::ServiceId;
 use crate::node::Node;
 use crate::package::{NodeType, Scope, accept_all, complete};
-use crate::{Error, Package, ParameterType, ValueError, Values};
+use crate::{Error, Package, PackageError, ParameterType, ValueError, Values};
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Definition {
@@ -64,6 +64,9 @@ impl Definition {
             let count = self.parameters.get(&kind.count).and_then(Value::as_f64).unwrap_or(0.0);
             if count < 0.0 {
                 return Err(Error::Parameter(kind.count.clone(), ValueError::Below(count, 0.0)));
+            }
+            if let Some(condition) = &kind.when {
+                self.satisfies(condition)?;
             }
         }
 
@@ -108,8 +111,19 @@ impl Definition {
     }
 
     pub fn count(&self, kind: &NodeType) -> usize {
+        if let Some(condition) = &kind.when
+            && matches!(self.satisfies(condition), Ok(false))
+        {
+            return 0;
+        }
+
         let parameter = || self.parameters.get(&kind.count)?.as_u64()?.try_into().ok();
         kind.count.parse().ok().or_else(parameter).unwrap_or(0)
+    }
+
+    /// Evaluates an expression that sees only the parameters.
+    fn satisfies(&self, condition: &str) -> Result<bool, PackageError> {
+        self.package.holds(condition, &context! { parameters => Serde(&self.parameters) })
     }
 
     pub fn constraints(&self, node: &Node) -> Result<Vec<Constraint>, Error> {
@@ -143,10 +157,7 @@ impl Definition {
     /// during the first deployment.
     pub fn uses_storage(&self, is_deployed: bool) -> bool {
         let storage = self.package.spec.storage.as_ref();
-        let restores = |condition: &String| {
-            let scope = context! { parameters => Serde(&self.parameters) };
-            self.package.holds(condition, &scope).unwrap_or(false)
-        };
+        let restores = |condition: &String| self.satisfies(condition).unwrap_or(false);
 
         self.writes_to_storage()
             || (!is_deployed

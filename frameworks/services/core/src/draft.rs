@@ -423,8 +423,13 @@ fn check_successor(current: &Package, new: &Package, saved: &Values) -> Result<(
 /// Refuses a new package that lowers a node count by itself, because removing a node deletes its
 /// volume.
 fn check_counts(before: &Definition, after: &Definition, given: &Values) -> Result<(), Error> {
+    // The user's parameters can also remove nodes through `when`.
+    let mut requested = before.clone();
+    let changes = after.parameters.clone().into_iter().filter(|(name, _)| given.contains_key(name));
+    requested.parameters.extend(changes);
+
     for (name, kind) in &after.package.spec.nodes {
-        let count = before.package.spec.nodes.get(name).map_or(0, |kind| before.count(kind));
+        let count = before.package.spec.nodes.get(name).map_or(0, |kind| requested.count(kind));
         if after.count(kind) < count && !given.contains_key(&kind.count) {
             return Err(Error::FewerNodes(name.clone()));
         }

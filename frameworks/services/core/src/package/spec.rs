@@ -58,6 +58,8 @@ pub(crate) struct Rule {
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct NodeType {
     pub count: String,
+    /// An expression over the parameters. While it is false, the type has no nodes.
+    pub when: Option<String>,
     pub first_index: u32,
     pub parallel: bool,
     pub scale_around_update: bool,

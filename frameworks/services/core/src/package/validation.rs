@@ -179,6 +179,11 @@ impl<'a> Place<'a> {
         let users = self.package.spec.nodes.values().filter(|other| other.count == kind.count);
         let is_own = kind.count.parse::<u8>().is_ok() || users.count() == 1;
         self.at("count").require(is_own, "each node type needs its own parameter")?;
+        if let Some(source) = &kind.when {
+            self.at("when")
+                .require(kind.count.parse::<u8>().is_ok(), "needs a number as `count`")?;
+            self.at("when").expression(source)?;
+        }
 
         self.at("env").names(kind.env.keys(), "_")?;
         self.at("ports").names(kind.ports.keys(), "_")?;

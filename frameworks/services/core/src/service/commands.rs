@@ -127,19 +127,27 @@ impl Service {
     }
 
     /// Returns the changes that make the count parameters match the nodes.
-    pub(super) fn counts(&self) -> Result<Values, Error> {
+    fn changed_counts(&self) -> Values {
         let spec = &self.definition.package.spec;
-        let changed = spec
-            .nodes
-            .iter()
-            .filter(|(name, kind)| self.staying(name) != self.definition.count(kind));
+        let changed = spec.nodes.iter().filter(|(name, kind)| {
+            spec.parameters.contains_key(&kind.count)
+                && self.staying(name) != self.definition.count(kind)
+        });
+        changed.map(|(name, kind)| (kind.count.clone(), self.staying(name).into())).collect()
+    }
 
-        let mut counts = Values::new();
-        for (name, kind) in changed {
-            if !spec.parameters.contains_key(&kind.count) {
+    /// Like [`Self::changed_counts`], but refuses a change of a fixed count.
+    pub(super) fn counts(&self) -> Result<Values, Error> {
+        let counts = self.changed_counts();
+
+        // Through `when`, a fixed count can depend on the other counts.
+        let mut counted = self.definition.clone();
+        counted.parameters.extend(counts.clone());
+        for (name, kind) in &self.definition.package.spec.nodes {
+            let valid = [self.definition.count(kind), counted.count(kind)];
+            if !valid.contains(&self.staying(name)) {
                 return Err(Error::FixedCount(name.clone()));
             }
-            counts.insert(kind.count.clone(), self.staying(name).into());
         }
         Ok(counts)
     }
@@ -289,8 +297,8 @@ impl Service {
         }
 
         // Nodes that were added in the meantime can bring the count above its limit. The next
-        // update then removes a node.
-        let counts = self.counts()?;
+        // update then removes a node. It also completes a type whose removal was cancelled halfway.
+        let counts = self.changed_counts();
         if self.definition.clone().set(&counts).is_ok() {
             self.definition.parameters.extend(counts);
         }

@@ -67,6 +67,33 @@ fn update_can_remove_nodes_before_its_restarts_and_add_nodes_afterwards() {
 }
 
 #[test]
+fn conditional_type_follows_the_count_of_another_type() {
+    let manifest = MANIFEST.replace("count: 2", "count: 2\n    when: parameters.nodes > 2");
+    let mut world = World::new(0, &manifest);
+    world.finish();
+    assert!(world.act(NodeAction::Remove, "meta-0").is_err());
+
+    // The checker recognizes a removal by hooks that the type `meta` lacks.
+    world.checker.allows_stops = true;
+    world.checker.allows_deletion = true;
+    world.set("nodes", 2).unwrap();
+    let history = world.finish();
+    assert!(history.contains("destroy meta-0") && history.contains("destroy meta-1"), "{history}");
+
+    let data = NewNodes { r#type: "data".to_owned(), ..NewNodes::default() };
+    world.command(Command::AddNodes(data)).unwrap();
+    world.finish();
+    world.expect_ready("meta-2");
+    world.expect_ready("meta-3");
+
+    // The cancellation keeps the node whose removal had turned the condition false.
+    world.exit_codes.insert("gate", 1);
+    world.act(NodeAction::Remove, "data-3").unwrap();
+    world.plans(PlanAction::Cancel);
+    assert_eq!(world.status().parameters["nodes"], 3);
+}
+
+#[test]
 fn scaling_restarts_no_peer_and_reuses_no_index() {
     let mut world = World::deployed();
     world.set("nodes", 2).unwrap();
