@@ -96,6 +96,8 @@ impl Parameter {
             ParameterType::Number => self.min.unwrap_or(1.0).into(),
             ParameterType::Boolean => false.into(),
             ParameterType::Time => Timestamp::UNIX_EPOCH.to_string().into(),
+            // A rule may ask for the length of a generated password.
+            ParameterType::Password => "0".repeat(32).into(),
             _ => "sample".into(),
         })
     }

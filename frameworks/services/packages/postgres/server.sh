@@ -1,0 +1,89 @@
+# One server. It runs under Patroni if the service has several servers, and otherwise by itself.
+
+# Creates the data of the first server. Patroni never does that, so neither an empty etcd nor an
+# empty server can start an empty database beside the real database.
+create_data() {
+  rm -rf "$PGDATA"
+  # The built-in collation does not change with the C library, which would corrupt indexes.
+  initdb --username=postgres --auth=reject --data-checksums --no-instructions --encoding=UTF8 \
+    --locale=C.UTF-8 --locale-provider=builtin
+}
+
+# Makes the data directory refer to the rendered files. The paths are relative, because replicas and
+# backups copy these files.
+link_configuration() {
+  echo "include '../../conf/postgresql.conf'" >"$PGDATA/postgresql.conf"
+  echo 'include ../../conf/pg_hba.conf' >"$PGDATA/pg_hba.conf"
+}
+
+# Patroni and pg_ctl would hide why PostgreSQL refuses its configuration.
+check_settings() {
+  local log
+  log=$(postgres -D "$CONF" -C port 2>&1) ||
+    fail "invalid parameter settings: $(sed -En '/auto\.conf/d; s/.*(LOG|FATAL): +//p' <<<"$log" | head -n 1)"
+}
+
+# While another server has data, that server can be the primary, even if it is about to leave.
+uses_patroni() {
+  [[ $FAILOVER == true || $HAS_PEERS == true ]]
+}
+
+run_server() {
+  require_program postgres
+  check_major_version
+  check_settings
+  create_server_certificate
+  # These variables would override the settings of Patroni and of replication.
+  unset PGHOST PGPORT PGUSER PGPASSWORD PGDATABASE PGSSLMODE
+  # After a crash, another process can have the recorded process id.
+  rm -f "$PGDATA/postmaster.pid"
+
+  if uses_patroni; then
+    run_patroni
+  else
+    run_alone
+  fi
+}
+
+run_patroni() {
+  create_node_certificate
+  admit_app_as replica
+  # A primary that is cut off must not wait for DNS until its lease has ended.
+  RES_OPTIONS='timeout:1 attempts:1' PATRONI_POSTGRESQL_DATA_DIR=$PGDATA exec python3 -m patroni "$CONF/patroni.yml"
+}
+
+run_alone() {
+  local postmaster
+  [[ -e $PGDATA/PG_VERSION ]] || fail "$NODE_NAME has no data, and no other server to copy"
+  link_configuration
+  admit_app_as primary
+  # Remove the remains of a time with several servers.
+  rm -rf "$PGDATA/standby.signal" "$PGDATA"/pg_replslot/server_[0-9]*
+
+  postgres &
+  postmaster=$!
+  # After SIGTERM, PostgreSQL would wait until all clients have disconnected.
+  trap 'kill -INT "$postmaster"; wait "$postmaster"; exit' TERM
+  wait "$postmaster"
+}
+
+is_serving() {
+  local status
+  if ! uses_patroni; then
+    pg_isready --quiet --timeout=3 && exit 10
+    exit 1
+  fi
+
+  # Patroni answers with 200 only if the server accepts writes and holds the leader's lease.
+  if status=$(https "$SELF_API/primary" --max-time 3 2>/dev/null); then
+    admits_app && exit 10
+    exit 1
+  fi
+  is_ready_replica "$status"
+}
+
+# Prints the result of statements: `sql ADDRESS:PORT STATEMENTS [TIMEOUT]`.
+sql() {
+  PGCONNECT_TIMEOUT=5 timeout "${3:-10s}" psql --no-psqlrc --quiet --tuples-only --no-align \
+    --set=ON_ERROR_STOP=on --host="${1%:*}" --port="${1##*:}" <<<"$2"
+}
