@@ -1,10 +1,10 @@
 //! The programs that tests and benchmarks of backups need: [`BackupTools`].
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::Result;
 
-use crate::{JoinedCluster, bash_with_downloads, binary, output};
+use crate::{JoinedCluster, installed};
 
 const INSTALLER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/backup_tools.sh");
 
@@ -16,13 +16,7 @@ pub struct BackupTools {
 impl BackupTools {
     /// Downloads the programs, unless they are cached.
     pub fn install() -> Result<Self> {
-        let mezzo = binary("mezzo")?;
-        let target = mezzo.ancestors().nth(2).context("mezzo is not in a target directory")?;
-        let directory = target.join("backup-tools");
-
-        let result = output(bash_with_downloads().arg(INSTALLER).arg(&directory))?;
-        ensure!(result.status.success(), "{}", String::from_utf8_lossy(&result.stderr));
-        Ok(Self { directory })
+        Ok(Self { directory: installed("backup-tools", Path::new(INSTALLER))? })
     }
 
     /// Returns a copy of the package that agents download by default. An agent that gets this file

@@ -1,10 +1,10 @@
 //! The packages that tests and benchmarks of builds need: [`BuildTools`].
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::Result;
 
-use crate::{JoinedCluster, bash_with_downloads, binary, output};
+use crate::{JoinedCluster, installed};
 
 const INSTALLER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/build_tools.sh");
 
@@ -16,13 +16,7 @@ pub struct BuildTools {
 impl BuildTools {
     /// Downloads the packages, unless they are cached.
     pub fn install() -> Result<Self> {
-        let mezzo = binary("mezzo")?;
-        let target = mezzo.ancestors().nth(2).context("mezzo is not in a target directory")?;
-        let directory = target.join("build-tools");
-
-        let result = output(bash_with_downloads().arg(INSTALLER).arg(&directory))?;
-        ensure!(result.status.success(), "{}", String::from_utf8_lossy(&result.stderr));
-        Ok(Self { directory })
+        Ok(Self { directory: installed("build-tools", Path::new(INSTALLER))? })
     }
 
     /// Returns the value for `MEZZO_BUILD_PACKAGES`: a directory with the packages that agents

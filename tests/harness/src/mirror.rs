@@ -1,13 +1,14 @@
-//! A local Maven repository with the software of packages: [`Mirror`].
+//! A local repository with the software of packages: [`Mirror`].
 
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use tempfile::NamedTempFile;
 
-use crate::{bash_with_downloads, binary, first_line, output};
+use crate::python::target_directory;
+use crate::{bash_with_downloads, first_line, output};
 
 const SERVICES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../frameworks/services");
 
@@ -36,11 +37,7 @@ impl Mirror {
     /// Downloads the artifacts in the lock files of `packages` once, and returns the repository's
     /// directory.
     pub fn download(packages: &[&str]) -> Result<PathBuf> {
-        let directory = binary("mezzo")?
-            .ancestors()
-            .nth(2)
-            .context("no target directory")?
-            .join("maven-mirror");
+        let directory = target_directory()?.join("maven-mirror");
         std::fs::create_dir_all(&directory)?;
 
         for package in packages {

@@ -2,9 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::Result;
 
-use crate::{JoinedServiceCluster, bash_with_downloads, binary, output};
+use crate::{JoinedServiceCluster, installed};
 
 const SOURCES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src");
 const IMAGE: &str = "debian:13";
@@ -19,9 +19,10 @@ pub struct PostgresTools {
 impl PostgresTools {
     /// Builds the image and downloads the driver, unless they are cached.
     pub fn install() -> Result<Self> {
+        let sources = Path::new(SOURCES);
         Ok(Self {
-            images: install("debian_image.sh", "debian-image")?,
-            environment: install("psycopg_install.sh", "psycopg")?,
+            images: installed("debian-image", &sources.join("debian_image.sh"))?,
+            environment: installed("postgres-client", &sources.join("psycopg_install.sh"))?,
         })
     }
 
@@ -47,15 +48,4 @@ impl PostgresTools {
     pub(crate) fn environment(&self) -> &Path {
         &self.environment
     }
-}
-
-/// Lets `script` fill the directory `name` in the target directory, and returns that directory.
-fn install(script: &str, name: &str) -> Result<PathBuf> {
-    let mezzo = binary("mezzo")?;
-    let target = mezzo.ancestors().nth(2).context("mezzo is not in a target directory")?;
-    let directory = target.join(name);
-
-    let result = output(bash_with_downloads().arg(format!("{SOURCES}/{script}")).arg(&directory))?;
-    ensure!(result.status.success(), "{script}: {}", String::from_utf8_lossy(&result.stderr));
-    Ok(directory)
 }

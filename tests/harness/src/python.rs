@@ -5,6 +5,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
+use crate::cluster::binary;
 use crate::timeouts::output;
 
 /// Returns the interpreter of the virtual environment `name`, which is cached in the target
@@ -19,14 +20,7 @@ pub fn python(name: &str, install: &Path) -> Result<PathBuf> {
 
 /// Like [`python`], but for any kind of program. Returns the populated directory.
 pub fn installed(name: &str, install: &Path) -> Result<PathBuf> {
-    let executable =
-        std::env::current_exe().context("cannot find the path of this test's executable")?;
-    let target = executable
-        .ancestors()
-        .nth(3)
-        .context("the test's executable is not in a cargo target directory")?;
-    let directory = target.join(name);
-
+    let directory = target_directory()?.join(name);
     let output = output(bash_with_downloads().arg(install).arg(&directory))?;
     ensure!(
         output.status.success(),
@@ -35,6 +29,13 @@ pub fn installed(name: &str, install: &Path) -> Result<PathBuf> {
         String::from_utf8_lossy(&output.stderr)
     );
     Ok(directory)
+}
+
+/// Returns Cargo's target directory, in which tests and benchmarks cache their downloads.
+pub(crate) fn target_directory() -> Result<PathBuf> {
+    let mezzo = binary("mezzo")?;
+    let target = mezzo.ancestors().nth(2).context("mezzo is not in a target directory")?;
+    Ok(target.to_owned())
 }
 
 /// Returns a `bash` command that leaves the test's own network namespace (`private_network.sh`),
