@@ -3,23 +3,30 @@
 use std::path::Path;
 use std::process::Command;
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, anyhow, ensure};
 use mezzo_tests_harness::{JoinedServiceCluster, PostgresTools, ServiceTestbed, output};
 use serde_json::Value;
 
 use super::ledger::Ledger;
+use super::nodes;
 
 const CLIENT: &str = "postgres_client.py";
+/// The error of the client if a server has accepted a statement, but does not confirm its commit.
+const UNCONFIRMED: &str = "did not confirm";
 
 fn start(agents: usize) -> Result<JoinedServiceCluster> {
     PostgresTools::install()?.start_cluster(agents)
 }
 
-/// Deploys the built-in package with small nodes, and returns the status.
+/// Returns the flags of `mezzo service create` for small nodes that need no internet.
+fn software_and_sizes(cluster: &JoinedServiceCluster) -> String {
+    PostgresTools::software_flags(cluster) + " --set memory=384 --set disk=1024"
+}
+
+/// Deploys the built-in package, and returns the status.
 fn create(cluster: &JoinedServiceCluster, name: &str, flags: &str) -> Result<Value> {
-    let software = PostgresTools::software_flags(cluster);
-    let sizes = "--set memory=384 --set disk=1024";
-    cluster.mezzo(&format!("service create postgres --name {name} {software} {sizes} {flags}"))?;
+    let common = software_and_sizes(cluster);
+    cluster.mezzo(&format!("service create postgres --name {name} {common} {flags}"))?;
     cluster.wait_until_ready(name)
 }
 
@@ -27,6 +34,18 @@ fn create(cluster: &JoinedServiceCluster, name: &str, flags: &str) -> Result<Val
 fn create_and_write(cluster: &JoinedServiceCluster, flags: &str) -> Result<Ledger> {
     create(cluster, "db", flags)?;
     Ledger::start(cluster, "db", &PostgresTools::install()?.python(), CLIENT)
+}
+
+/// Returns the servers of the service `db`, beginning with the primary.
+fn servers<const COUNT: usize>(cluster: &JoinedServiceCluster) -> Result<[Value; COUNT]> {
+    let mut servers = nodes(&cluster.wait_until_ready("db")?, "server");
+    servers.sort_by_key(|server| server["leader"] != true);
+    servers.try_into().map_err(|found| anyhow!("expected {COUNT} servers, found {found:?}"))
+}
+
+/// Returns the options with which a query of the service `db` runs as the superuser.
+fn as_superuser(cluster: &JoinedServiceCluster) -> Result<String> {
+    Ok(format!("user=postgres password={}", cluster.endpoint("db", "admin_password")?))
 }
 
 /// Runs `sql` as the user `app` on the primary, and returns one line for each row.
@@ -52,6 +71,7 @@ fn query_with(
 
 mod suite {
     mod failovers;
+    mod first_steps;
     mod operations;
     mod security;
 }

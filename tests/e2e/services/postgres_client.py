@@ -8,6 +8,7 @@ import random
 import socket
 import sys
 import threading
+import time
 
 import psycopg
 
@@ -44,10 +45,15 @@ def connect(endpoints, options=""):
 def commit(connection, statement, values=None):
     # A cancelled commit that awaits its replica counts as a success, so the timeout ends the connection instead.
     with socket.fromfd(connection.fileno(), socket.AF_INET, socket.SOCK_STREAM) as stream:
+        deadline = time.monotonic() + TIMEOUT_SECONDS
         timer = threading.Timer(TIMEOUT_SECONDS, stream.shutdown, [socket.SHUT_RDWR])
         timer.start()
         try:
             cursor = connection.execute(statement, values)
+        except psycopg.OperationalError as error:
+            if time.monotonic() >= deadline:
+                raise TimeoutError("the server did not confirm the statement") from error
+            raise
         finally:
             timer.cancel()
     return cursor.fetchall() if cursor.description else []

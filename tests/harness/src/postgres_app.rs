@@ -7,7 +7,7 @@ use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
 use crate::marathon::send;
-use crate::{JoinedServiceCluster, PostgresTools, ServiceTestbed, http_request};
+use crate::{JoinedServiceCluster, PostgresTools, ServiceTestbed, http_request, retry};
 
 const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/postgres_app.py");
 
@@ -19,13 +19,13 @@ pub struct PostgresApp {
 }
 
 impl PostgresApp {
-    /// Deploys the app `name` with the secret `url`, such as `service://db/url`. The app runs on an
-    /// agent without a server of the service `db`, so that it outlives each server's machine.
+    /// Deploys the app `name` with further `flags`, which may set `DATABASE_URL`. The app runs on
+    /// an agent without a server of the service `db`, so that it outlives each server's machine.
     pub fn create(
         cluster: &JoinedServiceCluster,
         tools: &PostgresTools,
         name: &str,
-        url: &str,
+        flags: &str,
     ) -> Result<Self> {
         // The app's user may have no access to the target directory.
         let python = fs::canonicalize(tools.python())?;
@@ -39,13 +39,20 @@ impl PostgresApp {
         let host = agent_without_server(cluster)?;
         cluster.mezzo(&format!(
             "app create {name} --network cluster -p 8000 --mem 128 --constraint hostname:IS:{host} \
-             --secret DATABASE_URL={url} --wait -- {} {}",
+             {flags} --wait -- {} {}",
             python.display(),
             code.display()
         ))?;
+        Self::find(cluster, name)
+    }
 
+    /// Returns the current instance of the app `name`, as soon as that instance answers.
+    pub fn find(cluster: &JoinedServiceCluster, name: &str) -> Result<Self> {
         let instance = instance(cluster, name)?;
+        let host = instance["host"].as_str().context("the instance has no host")?;
         let address = format!("{host}:{}", instance["ports"][0]);
+
+        cluster.as_client(|| retry(name, || http_request(&address, "app", "GET", "/", "")))?;
         Ok(Self { name: name.to_owned(), address, task: instance["taskId"].clone() })
     }
 

@@ -29,12 +29,17 @@ impl PostgresTools {
     /// Starts a cluster that has the image and the package's downloads.
     pub fn start_cluster(&self, agent_count: usize) -> Result<JoinedServiceCluster> {
         let cluster = JoinedServiceCluster::start(agent_count, &["postgres"])?;
-        cluster.add_image(&self.images, IMAGE)?;
+        cluster.add_image(&self.image())?;
         Ok(cluster)
     }
 
-    /// Returns the flags of `mezzo service create` that keep a [`cluster`](Self::start_cluster)
-    /// from using the internet.
+    /// Returns the archive of the image, in the format of `docker save`.
+    pub fn image(&self) -> PathBuf {
+        self.images.join(format!("{IMAGE}.tar"))
+    }
+
+    /// Returns the flags of `mezzo service create` that replace the internet. The cluster must have
+    /// the [`image`](Self::image).
     pub fn software_flags(cluster: &JoinedServiceCluster) -> String {
         format!("--set image={IMAGE} --set mirror={}", cluster.mirror.url())
     }

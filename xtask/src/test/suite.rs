@@ -263,6 +263,7 @@ impl Suite {
             | Suite::Comparisons
             | Suite::Drivers
             | Suite::Accessibility
+            | Suite::Postgres
             | Suite::Seeds
             | Suite::Stress => profile(&name)?.execute(filters, report),
             Suite::Zookeeper
@@ -270,7 +271,6 @@ impl Suite {
             | Suite::Cassandra
             | Suite::Hdfs
             | Suite::Mysql
-            | Suite::Postgres
             | Suite::Elasticsearch
             | Suite::Yarn => {
                 let filterset = format!("test(services::{name}::)");

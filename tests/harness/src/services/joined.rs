@@ -61,10 +61,16 @@ impl JoinedServiceCluster {
         Ok(&mut self.agents[index])
     }
 
-    /// Gives the agents the image `name`, from the file `NAME.tar` in `directory`.
-    pub fn add_image(&self, directory: &Path, name: &str) -> Result<()> {
-        let file = format!("{name}.tar");
-        fs::copy(directory.join(&file), self.outside.directory().join(IMAGES).join(&file))?;
+    /// Joins a further agent.
+    pub fn add_agent(&mut self) -> Result<()> {
+        self.agents.push(self.cluster.add_agent()?);
+        Ok(())
+    }
+
+    /// Gives the agents the image in `archive`. The file `NAME.tar` has the image `NAME`.
+    pub fn add_image(&self, archive: &Path) -> Result<()> {
+        let file = archive.file_name().context("the archive has no file name")?;
+        fs::copy(archive, self.outside.directory().join(IMAGES).join(file))?;
         Ok(())
     }
 

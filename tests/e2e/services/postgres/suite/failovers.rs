@@ -8,8 +8,11 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
 
-use crate::services::postgres::{create_and_write, query, query_with, start};
-use crate::services::{faults, leader, text};
+use crate::enrollment::assert_contains;
+use crate::services::postgres::{
+    UNCONFIRMED, as_superuser, create_and_write, query, query_with, servers, start,
+};
+use crate::services::{all_nodes, faults, leader, nodes, text, waits_because};
 
 const INSERT: &str = "INSERT INTO visits DEFAULT VALUES";
 const SLEEP: &str = "SELECT pg_sleep(3600)";
@@ -27,12 +30,16 @@ fn apps_continue_after_power_loss_without_a_restart() -> Result<()> {
     let mut cluster = start(3)?;
     let mut ledger = create_and_write(&cluster, "")?;
     let tools = PostgresTools::install()?;
-    let web = PostgresApp::create(&cluster, &tools, "web", "service://db/url")?;
-    let report = PostgresApp::create(&cluster, &tools, "report", "service://db/libpq_url")?;
+    let create_app = |name, endpoint| {
+        let secret = format!("--secret DATABASE_URL=service://db/{endpoint}");
+        PostgresApp::create(&cluster, &tools, name, &secret)
+    };
+    let web = create_app("web", "url")?;
+    let report = create_app("report", "libpq_url")?;
     web.execute(&cluster, "CREATE TABLE visits ()")?;
 
     // One app is idle at the power loss, and the other app awaits an answer.
-    let primary = leader(&cluster.status("db")?, "server");
+    let [primary, _] = servers(&cluster)?;
     report.begin(&cluster, SLEEP)?;
     retry("the long query", || {
         let sql = format!("SELECT 1 FROM pg_stat_activity WHERE query = '{SLEEP}'");
@@ -48,9 +55,8 @@ fn apps_continue_after_power_loss_without_a_restart() -> Result<()> {
 
     // The old primary returns as a replica, and later takes over again.
     cluster.agent_of(&primary)?.power_on()?;
-    cluster.wait_until_ready("db")?;
-    let successor = leader(&cluster.status("db")?, "server");
-    assert_ne!(successor["name"], primary["name"]);
+    wait_until_replica(&cluster, &primary)?;
+    let [successor, _] = servers(&cluster)?;
     ledger.operate(&cluster, &format!("node restart db {}", text(&successor["name"])))?;
 
     for app in [&web, &report] {
@@ -65,30 +71,54 @@ fn paused_primary_loses_its_name_and_no_commit() -> Result<()> {
     let cluster = start(3)?;
     let mut ledger = create_and_write(&cluster, "")?;
 
-    let primary = leader(&cluster.status("db")?, "server");
+    let [primary, _] = servers(&cluster)?;
     cluster.signal(&primary, Signal::SIGSTOP)?;
     wait_for_successor(&cluster, &primary)?;
     ledger.progress(&cluster)?;
     cluster.signal(&primary, Signal::SIGCONT)?;
-    cluster
-        .wait_for("db", |status| status["state"] == "ready" && is_replica(&cluster, &primary))?;
+    wait_until_replica(&cluster, &primary)?;
 
     // Without Patroni, nothing tells PostgreSQL that it is deposed. It gets no commit confirmed.
-    let primary = leader(&cluster.status("db")?, "server");
+    let [primary, _] = servers(&cluster)?;
     let patroni = patroni_of(&cluster, &primary)?;
     kill(patroni, Signal::SIGSTOP)?;
     wait_for_successor(&cluster, &primary)?;
     let deposed = format!("hostaddr={}", text(&primary["address"]));
-    assert!(query_with(&cluster, "db", &deposed, "CREATE TABLE doomed ()").is_err());
+    let error = query_with(&cluster, "db", &deposed, "CREATE TABLE doomed ()").unwrap_err();
+    assert_contains(&error.to_string(), UNCONFIRMED);
     ledger.progress(&cluster)?;
 
     kill(patroni, Signal::SIGCONT)?;
-    cluster
-        .wait_for("db", |status| status["state"] == "ready" && is_replica(&cluster, &primary))?;
+    wait_until_replica(&cluster, &primary)?;
     ledger.verify(&cluster)
 }
 
-/// Waits until another server leads, and each agent resolves the primary's name only to that server.
+#[test]
+fn last_machine_continues_after_forced_replacements() -> Result<()> {
+    let mut cluster = start(3)?;
+    let mut ledger = create_and_write(&cluster, "")?;
+    let [_, survivor] = servers(&cluster)?;
+    let status = cluster.status("db")?;
+    let is_lost = |node: &&Value| node["agent"] != survivor["agent"];
+
+    // Each machine has a member of etcd, so the primary and the majority are lost together.
+    for member in nodes(&status, "etcd").iter().filter(is_lost) {
+        cluster.destroy_agent(member)?;
+    }
+    cluster.add_agent()?;
+    cluster.add_agent()?;
+    cluster.wait_for("db", |status| waits_because(status, "majority"))?;
+
+    for node in all_nodes(&status).iter().filter(is_lost) {
+        cluster.mezzo(&format!("service node replace db {} --force", text(&node["name"])))?;
+    }
+    let [primary, _] = servers(&cluster)?;
+    assert_eq!(primary["id"], survivor["id"]);
+    ledger.progress(&cluster)?;
+    ledger.verify(&cluster)
+}
+
+/// Waits until another server leads, and all agents resolve the primary's name only to that server.
 fn wait_for_successor(cluster: &JoinedServiceCluster, deposed: &Value) -> Result<()> {
     let status = cluster.wait_for("db", |status| {
         let leader = leader(status, "server");
@@ -106,13 +136,13 @@ fn wait_for_successor(cluster: &JoinedServiceCluster, deposed: &Value) -> Result
     Ok(())
 }
 
-fn is_replica(cluster: &JoinedServiceCluster, node: &Value) -> bool {
-    let Ok(password) = cluster.endpoint("db", "admin_password") else { return false };
-    let address = text(&node["address"]);
-    let options = format!(
-        "hostaddr={address} user=postgres password={password} target_session_attrs=standby"
-    );
-    query_with(cluster, "db", &options, "SELECT 1").is_ok()
+/// Waits until the service is ready, and `server` itself confirms that it is a replica.
+fn wait_until_replica(cluster: &JoinedServiceCluster, server: &Value) -> Result<()> {
+    let address = text(&server["address"]);
+    let options =
+        format!("{} hostaddr={address} target_session_attrs=standby", as_superuser(cluster)?);
+    let is_replica = || query_with(cluster, "db", &options, "SELECT 1").is_ok();
+    cluster.wait_for("db", |status| status["state"] == "ready" && is_replica()).map(drop)
 }
 
 fn patroni_of(cluster: &JoinedServiceCluster, node: &Value) -> Result<Pid> {

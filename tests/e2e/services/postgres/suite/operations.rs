@@ -1,11 +1,13 @@
 //! Changes of a running service.
 
-use anyhow::Result;
-use mezzo_tests_harness::ServiceTestbed;
+use anyhow::{Result, ensure};
+use mezzo_tests_harness::{ServiceTestbed, retry};
 
 use crate::enrollment::assert_contains;
-use crate::services::postgres::{create_and_write, query, start};
-use crate::services::{faults, leader, nodes, text, waits_because};
+use crate::services::postgres::{
+    UNCONFIRMED, as_superuser, create_and_write, query, query_with, servers, start,
+};
+use crate::services::{faults, nodes, text, waits_because};
 
 #[test]
 fn single_server_grows_to_three_and_back() -> Result<()> {
@@ -21,11 +23,17 @@ fn single_server_grows_to_three_and_back() -> Result<()> {
     assert_ne!(query(&cluster, "db", "SHOW shared_buffers")?, buffers);
 
     ledger.operate(&cluster, "update db --set servers=3")?;
-    let status = cluster.status("db")?;
-    assert_eq!(nodes(&status, "etcd").len(), 3);
-    faults::kill(&cluster, &mut ledger, &[leader(&status, "server")])?;
+    assert_eq!(nodes(&cluster.status("db")?, "etcd").len(), 3);
 
-    let primary = leader(&cluster.status("db")?, "server");
+    // With three servers, the primary never confirms a commit that has only one copy.
+    let [_, second, third] = servers(&cluster)?;
+    let replicas = format!("{} {}", text(&second["name"]), text(&third["name"]));
+    cluster.mezzo(&format!("service node stop db {replicas} --force --wait"))?;
+    let error = query(&cluster, "db", "CREATE TABLE alone ()").unwrap_err();
+    assert_contains(&error.to_string(), UNCONFIRMED);
+    ledger.operate(&cluster, &format!("node start db {replicas}"))?;
+
+    let [primary, _, _] = servers(&cluster)?;
     ledger.operate(&cluster, &format!("node remove db {}", text(&primary["name"])))?;
     ledger.operate(&cluster, "update db --set servers=1")?;
     let status = cluster.status("db")?;
@@ -41,24 +49,51 @@ fn replacements_wait_at_gates_and_keep_commits() -> Result<()> {
     // Two of three members are the least that etcd needs.
     ledger.operate(&cluster, "node stop db etcd-1")?;
     cluster.mezzo("service node replace db etcd-0")?;
-    cluster.wait_for("db", |status| waits_because(status, "etcd-1"))?;
+    cluster.wait_for("db", |status| waits_because(status, "etcd-1 is down"))?;
     ledger.operate(&cluster, "node start db etcd-1")?;
     for member in ["etcd-1", "etcd-2"] {
         ledger.operate(&cluster, &format!("node replace db {member}"))?;
     }
 
     // The primary has the only current copy while its replica is stopped.
-    let servers = nodes(&cluster.status("db")?, "server");
-    let (primary, replica) = if servers[0]["leader"] == true { (0, 1) } else { (1, 0) };
-    let [primary, replica] = [primary, replica].map(|index| text(&servers[index]["name"]));
+    let [primary, replica] = servers(&cluster)?.map(|server| text(&server["name"]).to_owned());
     ledger.operate(&cluster, &format!("node stop db {replica}"))?;
     cluster.mezzo(&format!("service node replace db {primary}"))?;
-    cluster.wait_for("db", |status| waits_because(status, "replica"))?;
+    cluster
+        .wait_for("db", |status| waits_because(status, &format!("{replica} is neither")))?;
     ledger.operate(&cluster, &format!("node start db {replica}"))?;
 
     // The failover needs the new members of etcd, and the new server's copy.
-    let status = cluster.status("db")?;
-    assert_eq!(leader(&status, "server")["name"], replica);
+    let [successor, _] = servers(&cluster)?;
+    assert_eq!(successor["name"], replica);
     faults::partition_leader(&cluster, &mut ledger, "server")?;
+    ledger.verify(&cluster)
+}
+
+#[test]
+fn replica_that_has_missed_too_much_is_copied_again() -> Result<()> {
+    let cluster = start(3)?;
+    let mut ledger = create_and_write(&cluster, "")?;
+    let [_, replica] = servers(&cluster)?;
+    let replica = text(&replica["name"]);
+    ledger.operate(&cluster, &format!("node stop db {replica}"))?;
+
+    // The primary gives the replica's WAL up before that WAL fills the volume.
+    let superuser = as_superuser(&cluster)?;
+    let run = |sql| query_with(&cluster, "db", &superuser, sql);
+    let newest_file = run("SELECT pg_walfile_name(pg_current_wal_lsn())")?;
+    retry("the removal of the replica's WAL", || {
+        run("SELECT pg_switch_wal()")?;
+        run("CHECKPOINT")?;
+        let files = run("SELECT name FROM pg_ls_waldir()")?;
+        ensure!(!files.contains(&newest_file), "the primary has the files {files}");
+        Ok(())
+    })?;
+
+    ledger.operate(&cluster, &format!("node start db {replica}"))?;
+
+    // After the switchover, the client reads the new copy.
+    let [primary, _] = servers(&cluster)?;
+    ledger.operate(&cluster, &format!("node stop db {}", text(&primary["name"])))?;
     ledger.verify(&cluster)
 }

@@ -4,8 +4,8 @@ use anyhow::Result;
 use mezzo_tests_harness::{JoinedServiceCluster, ServiceTestbed};
 
 use crate::enrollment::assert_contains;
-use crate::services::postgres::{create_and_write, query_with, start};
-use crate::services::{all_nodes, certificates, nodes, text};
+use crate::services::postgres::{create_and_write, query_with, servers, start};
+use crate::services::{all_nodes, certificates, text};
 
 #[test]
 fn admits_only_current_passwords_over_tls() -> Result<()> {
@@ -18,11 +18,9 @@ fn admits_only_current_passwords_over_tls() -> Result<()> {
     check_peer_ports_refuse_strangers(&cluster)?;
 
     // An app must not end up with a connection that cannot write.
-    let servers = nodes(&cluster.status("db")?, "server");
-    for replica in servers.iter().filter(|server| server["leader"] != true) {
-        let options = format!("hostaddr={} target_session_attrs=any", text(&replica["address"]));
-        assert_contains(&refusal(&options), "pg_hba.conf");
-    }
+    let [_, replica] = servers(&cluster)?;
+    let options = format!("hostaddr={} target_session_attrs=any", text(&replica["address"]));
+    assert_contains(&refusal(&options), "pg_hba.conf rejects");
 
     for (user, parameter) in [("app", "password"), ("postgres", "admin_password")] {
         let old = format!("user={user} password={}", cluster.endpoint("db", parameter)?);
