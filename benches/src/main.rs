@@ -23,6 +23,7 @@
 //! - `log`: commits of the replicated log.
 //! - `network`: launches, throughput and connections on the bridge and on the cluster network.
 //! - `plugins`: the cost of agent plugins and of an allocation policy.
+//! - `postgres`: the failover of PostgreSQL, and its throughput against Patroni started by hand.
 //! - `recovery`: the time to recover from the failure of a machine.
 //! - `rivals`: the same workload on Mezzo, Mesos and Nomad.
 //! - `router`: the router against nginx and Traefik.
@@ -61,6 +62,7 @@ mod log;
 mod network;
 mod page;
 mod plugins;
+mod postgres;
 mod recovery;
 mod result;
 mod rivals;
@@ -85,7 +87,7 @@ use self::scheduling::lending;
 type Bench = fn(&Sizes, &mut dyn FnMut(Measurement)) -> Result<()>;
 
 /// All benchmarks. The argument `api` selects every name that starts with `api/`.
-const BENCHES: [(&str, Bench); 61] = [
+const BENCHES: [(&str, Bench); 63] = [
     ("allocator", allocator::run),
     ("api/state", api::state),
     ("api/watchers", api::watchers),
@@ -121,6 +123,8 @@ const BENCHES: [(&str, Bench); 61] = [
     ("network/cluster/throughput", network::cluster::run_throughput),
     ("network/cluster/connect", network::cluster::run_connect),
     ("plugins", plugins::run),
+    ("postgres/failover", postgres::failover::run),
+    ("postgres/throughput", postgres::throughput::run),
     ("recovery/agent", recovery::agents::one),
     ("recovery/stopped-agent", recovery::agents::stopped),
     ("recovery/two-agents", recovery::agents::two),

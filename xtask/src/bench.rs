@@ -14,6 +14,7 @@ use serde_json::Value;
 
 use crate::packages::{
     ALERTING, ARCHIVING, BENCHMARKS, BROWSER, CLIENTS, DOCKER, EXAMPLES, IMAGES, LIBMESOS, PODMAN,
+    POSTGRES,
 };
 use crate::{cargo, host, provenance, web};
 
@@ -80,6 +81,9 @@ pub fn run(options: &Options) -> Result<()> {
     }
     if runs("backups") {
         host::prepare(&[ARCHIVING])?;
+    }
+    if runs("postgres") || runs("postgres/failover") || runs("postgres/throughput") {
+        host::prepare(&[POSTGRES])?;
     }
     if runs("web") {
         host::prepare_to_test(&[PODMAN, LIBMESOS, BENCHMARKS, CLIENTS, BROWSER])?;

@@ -147,7 +147,7 @@ pub const COMPOSE: &[Package] = &[PEBBLE, PYTHON_VENV];
 /// Packages for the images of the suite `shop`.
 pub const SHOP: &[Package] = &[PYTHON_VENV];
 
-/// Packages for the client of the suite `postgres`.
+/// Packages for the client of the suite and the benchmark `postgres`.
 pub const POSTGRES: &[Package] = &[PYTHON_VENV];
 
 /// Packages for the suite `network`.
