@@ -4,6 +4,7 @@ mod access;
 mod cassandra;
 mod certificates;
 mod credentials;
+mod defaults;
 mod elasticsearch;
 mod encryption;
 mod faults;

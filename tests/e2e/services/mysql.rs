@@ -1,30 +1,41 @@
 //! The package `mysql`, with PyMySQL as the client.
 
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Result, ensure};
+use mezzo_tests_harness::{ServiceTestbed, installed, output};
+
+fn software(path: &str) -> Result<PathBuf> {
+    let install = Path::new(env!("CARGO_MANIFEST_DIR")).join("services/mysql_install.sh");
+    Ok(installed("mysql", &install)?.join(path))
+}
+
+/// Copies MySQL out of the target directory, to which the servers' user may have no access. Returns
+/// the directory of the programs.
+pub(super) fn copy_server(cluster: &impl ServiceTestbed) -> Result<PathBuf> {
+    let mut copy = Command::new("cp");
+    let result = output(copy.arg("--archive").arg(software("server")?).arg(cluster.directory()))?;
+    ensure!(result.status.success(), "{result:?}");
+    Ok(cluster.directory().join("server/bin"))
+}
+
 mod suite {
-    use std::path::{Path, PathBuf};
     use std::process::Command;
 
     use anyhow::{Context, Result, ensure};
-    use mezzo_tests_harness::{ServiceCluster, ServiceOptions, ServiceTestbed, installed, output};
+    use mezzo_tests_harness::{ServiceCluster, ServiceOptions, ServiceTestbed, output};
 
+    use super::{copy_server, software};
     use crate::services::ledger::Ledger;
     use crate::services::{faults, nodes, run_on_schedule, waits_because};
 
     const RECORDS: &str = "SELECT number FROM app.records ORDER BY number";
 
-    fn software(path: &str) -> Result<PathBuf> {
-        let install = Path::new(env!("CARGO_MANIFEST_DIR")).join("services/mysql_install.sh");
-        Ok(installed("mysql", &install)?.join(path))
-    }
-
     fn start(agents: usize, packages: Vec<&'static str>) -> Result<ServiceCluster> {
         let options = ServiceOptions { agents, packages, ..Default::default() };
         let cluster = ServiceCluster::start(ServiceOptions { separate_hosts: true, ..options })?;
-        // The servers' user may have no access to the target directory.
-        let mut copy = Command::new("cp");
-        copy.arg("--archive").arg(software("server")?).arg(cluster.master.directory());
-        let result = output(&mut copy)?;
-        ensure!(result.status.success(), "{result:?}");
+        copy_server(&cluster)?;
         Ok(cluster)
     }
 

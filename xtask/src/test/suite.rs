@@ -92,6 +92,8 @@ pub enum Suite {
     Elasticsearch,
     /// Operate YARN as a service, with faults
     Yarn,
+    /// Start each built-in service as its guide says, as a developer on a joined cluster
+    ServiceDefaults,
 }
 
 impl Suite {
@@ -193,6 +195,10 @@ impl Suite {
                 prebuilt::require_manager().context("install micromamba first")?;
                 host::prepare_to_test(&[POSTGRES])
             }
+            Suite::ServiceDefaults => {
+                prebuilt::require_manager().context("install micromamba first")?;
+                host::prepare_to_test(&[CLIENTS])
+            }
             Suite::Alerts => {
                 prebuilt::require_manager().context("install micromamba first")?;
                 host::prepare_to_test(&[])
@@ -266,6 +272,9 @@ impl Suite {
             | Suite::Postgres
             | Suite::Seeds
             | Suite::Stress => profile(&name)?.execute(filters, report),
+            Suite::ServiceDefaults => profile("services")?
+                .filterset("test(services::defaults::)")
+                .execute(filters, report),
             Suite::Zookeeper
             | Suite::Kafka
             | Suite::Cassandra

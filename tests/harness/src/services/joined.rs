@@ -15,6 +15,11 @@ use crate::{BackupTools, JoinedCluster, Machine, Mirror, S3Server, retry};
 const RESOURCES: &str = "cpus:8;mem:16384;disk:65536";
 /// The directory in which the agents find images.
 const IMAGES: &str = "images";
+/// Lets the queries to the host's DNS servers fail at once. The test's network would drop them, and
+/// Kafka looks an address up for each connection.
+const REFUSE_DNS: &str = r#"for ip in $(awk '$1 == "nameserver" { print $2 }' /etc/resolv.conf); do
+    ip route replace unreachable "$ip"
+done"#;
 
 /// A master and agents that `mezzo cluster` has set up, and a developer with the role `shop`.
 pub struct JoinedServiceCluster {
@@ -42,9 +47,11 @@ impl JoinedServiceCluster {
         cluster.set_variable("MEZZO_DOCKER_REGISTRY", &images.to_string_lossy());
         cluster.set_variable("MEZZO_RESOURCES", RESOURCES);
         BackupTools::install()?.supply(&mut cluster);
-        let agents = (0..agent_count).map(|_| cluster.add_agent()).collect::<Result<_>>()?;
 
-        let started = Self { laptop, agents, cluster, mirror, outside };
+        let mut started = Self { laptop, agents: Vec::new(), cluster, mirror, outside };
+        for _ in 0..agent_count {
+            started.add_agent()?;
+        }
         retry("the app scheduler", || started.mezzo("app ls"))?;
         started.wait_for_scheduler()?;
         Ok(started)
@@ -63,7 +70,9 @@ impl JoinedServiceCluster {
 
     /// Joins a further agent.
     pub fn add_agent(&mut self) -> Result<()> {
-        self.agents.push(self.cluster.add_agent()?);
+        let agent = self.cluster.add_agent()?;
+        agent.host().shell(REFUSE_DNS)?;
+        self.agents.push(agent);
         Ok(())
     }
 
