@@ -17,6 +17,11 @@ parameters:
   password: {type: password, plan: set-password, description: Password of the user app}
   admin_password: {type: password, plan: set-admin-password, description: Password of the superuser postgres}
   peer_password: {type: password, description: "Password of the user mezzo, and source of the key for TLS between the nodes"}
+  backups: {type: boolean, default: false, description: Send backups and WAL to the role's backup storage}
+  backup_schedule: {default: "0 3 * * *", description: Cron expression for backups in UTC}
+  backup_days: {type: integer, default: 14, min: 1, max: 3650, description: Number of past days to which a copy can recover}
+  restore: {default: "", fixed: true, description: "Service whose backups to start from, as NAME or NAME/ID"}
+  restore_time: {type: time, default: "", fixed: true, description: "Time to recover to, such as 2027-01-04 10:15Z. The default is the end of the archive"}
   version: {type: integer, default: 17, description: Major version of PostgreSQL}
 
 rules:
@@ -28,6 +33,12 @@ rules:
     message: the programs of this package need the image of Debian 13, so runtime must be image
   - require: parameters.peer_password | length >= 24
     message: peer_password must have at least 24 characters, because a key is derived from it
+  - require: parameters.backup_schedule
+    message: backup_schedule must not be empty, because WAL expires only with backups; to end the backups, set backups=false
+  - require: parameters.restore or not parameters.restore_time
+    message: restore_time needs the parameter restore
+
+storage: {backups: backups, restore: parameters.restore}
 
 profiles:
   dev: {servers: 1, cpus: 0.05, memory: 256, disk: 1024, port: auto}
@@ -106,6 +117,9 @@ nodes:
       PGPASSWORD: "{{ parameters.peer_password }}"
       PGDATABASE: postgres
       PGSSLMODE: require
+      SERVICE_ID: "{{ service.id }}"
+      # WAL that waits for the archive must not fill the volume.
+      QUEUE_MB: "{{ parameters.disk // 4 }}"
     files:
       postgresql.conf: postgresql.conf.j2
       pg_hba.conf: pg_hba.conf.j2
@@ -119,9 +133,17 @@ nodes:
     hooks:
       # Only the first server of the first deployment gets new data. Patroni copies it to the other servers.
       init:
+        - when: parameters.restore and node.mode == 'bootstrap' and not nodes.server | selectattr('mode', 'in', ['restart', 'replace']) | list
+          run: restore_data
+          env: {SOURCE: "{{ parameters.restore }}", TARGET_TIME: "{{ parameters.restore_time }}", VOLUME_MB: "{{ node.volume_mb }}"}
+          output: restored_until
+          timeout: 24hrs
         - when: node.mode == 'bootstrap' and not nodes.server | selectattr('mode', 'in', ['restart', 'replace']) | list
-          run: create_data; create_accounts
-          env: {APP_PASSWORD: "{{ parameters.password }}", ADMIN_PASSWORD: "{{ parameters.admin_password }}"}
+          run: "[[ $SOURCE ]] || create_data; create_accounts"
+          env:
+            SOURCE: "{{ parameters.restore }}"
+            APP_PASSWORD: "{{ parameters.password }}"
+            ADMIN_PASSWORD: "{{ parameters.admin_password }}"
       before_start: &publish
         - when: parameters.servers > 1 and 'restart' in nodes.etcd | map(attribute='mode')
           run: publish_settings
@@ -176,6 +198,18 @@ plans:
       nodes.server | selectattr('running') | selectattr('mode', 'eq', 'restart') | rejectattr('ready') | list
     phases:
       - {each: server, where: node.running and not node.ready, run: reclone_if_stranded}
+  backup:
+    description: Copy the primary's data to the role's backup storage
+    schedule: "{{ parameters.backup_schedule if parameters.backups else '' }}"
+    recover: parameters.backups and nodes.server | selectattr('leader') | selectattr('needs_recovery') | list
+    phases:
+      - {any: server, when: not parameters.backups, run: fail 'a backup needs backups=true'}
+      - any: server
+        where: node.leader and node.ready
+        run: back_up
+        env: {BACKUP_DAYS: "{{ parameters.backup_days }}"}
+        output: backups
+        timeout: 24hrs
 
 endpoints:
   url: "{% from 'endpoints.j2' import url %}{{ url() }}"
@@ -187,6 +221,9 @@ endpoints:
   user: app
   password: "{{ parameters.password }}"
   admin_password: "{{ parameters.admin_password }}"
+  first_backup: "{% from 'backups.j2' import summary %}{{ summary('first') }}"
+  last_backup: "{% from 'backups.j2' import summary %}{{ summary('last') }}"
+  restored_until: "{{ nodes.server | map(attribute='outputs.restored_until') | select | join }}"
 
 app_secrets: [url, libpq_url]
 
@@ -195,3 +232,6 @@ warnings:
     {% if nodes.server | map(attribute='ports.sql') | unique | list | length > 1 -%}
     the port in `url` and `primary` changes at a failover, because the servers have different ports;
     run the servers on different agents, and set port=same{% endif %}
+  - >-
+    {% from 'backups.j2' import summary %}{% if summary('gaps') -%}
+    the archive of WAL has gaps, so a copy cannot recover to all times {{ summary('gaps') }}{% endif %}

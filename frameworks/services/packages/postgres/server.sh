@@ -70,13 +70,13 @@ run_alone() {
 is_serving() {
   local status
   if ! uses_patroni; then
-    pg_isready --quiet --timeout=3 && exit 10
+    pg_isready --quiet --timeout=3 && exit_as_leader
     exit 1
   fi
 
   # Patroni answers with 200 only if the server accepts writes and holds the leader's lease.
   if status=$(https "$SELF_API/primary" --max-time 3 2>/dev/null); then
-    admits_app && exit 10
+    admits_app && exit_as_leader
     exit 1
   fi
   is_ready_replica "$status"
