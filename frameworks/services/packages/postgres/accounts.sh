@@ -3,18 +3,19 @@
 # Rules that pg_hba.conf includes, and that depend on the server's role.
 ROLE_RULES=/dev/shm/role.hba
 
-# Keeps statements with passwords out of the log.
-SILENCE='SET log_statement = none; SET log_min_error_statement = panic; SET log_min_duration_statement = -1;'
+# Keeps statements with passwords out of the log and the statistics.
+SILENCE='SET log_statement = none; SET log_min_error_statement = panic; SET log_min_duration_statement = -1;
+  SET log_min_duration_sample = -1; SET log_transaction_sample_rate = 0; SET pg_stat_statements.track = none;'
 
 # Gives new or restored data the accounts of this service, before any client can connect.
 create_accounts() {
-  check_settings
+  check_settings "$CONF"
   link_configuration
   echo 'local all postgres trust' >/dev/shm/private.hba
   pg_ctl start --timeout=3600 --options="-c listen_addresses= -c unix_socket_directories=/dev/shm \
     -c hba_file=/dev/shm/private.hba -c ssl=off -c archive_mode=off -c shared_buffers=16MB"
 
-  PGUSER=postgres sql "/dev/shm:$PGPORT" "$SILENCE
+  private_sql "$SILENCE
     \getenv peer_password PEER_PASSWORD
     \getenv admin_password ADMIN_PASSWORD
     \getenv app_password APP_PASSWORD

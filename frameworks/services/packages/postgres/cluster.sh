@@ -55,16 +55,19 @@ publish_settings() {
   again "etcd has no majority"
 }
 
+require_other_copy() {
+  [[ $(servers_except "$SUBJECT_NAME") ]] || fail "$SUBJECT_NAME has the only copy of the data"
+}
+
 cluster_can_spare_subject() {
   local name address
-  # A broken server is no loss, however many other servers are broken.
+  # A subject that does not replicate can go if a primary exists, even if other replicas are down.
   if [[ $(state_of "$SUBJECT_ADDRESS:$SUBJECT_PORT_SQL") =~ detached|silent ]]; then
     primary_except "$SUBJECT_NAME" >/dev/null ||
       fail "no other server is the primary, so $SUBJECT_NAME may have commits that all other servers lack"
     return
   fi
 
-  [[ $(servers_except "$SUBJECT_NAME") ]] || fail "$SUBJECT_NAME has the only copy of the data"
   while IFS=, read -r name address _; do
     [[ $(state_of "$address") =~ primary|streaming ]] || fail "$name is neither the primary nor a connected replica"
   done < <(servers_except "$SUBJECT_NAME")
@@ -96,7 +99,8 @@ ensure_other_primary() {
     again "could not promote $successor: $answer"
 }
 
-# A silent server may have the newest commits.
+# Prints the name of the replica with the most WAL. Waits for all replicas, because a replica that
+# does not answer may have the newest commits.
 most_advanced_replica() {
   local name api statuses=
   while IFS=, read -r name _ api; do
@@ -112,7 +116,11 @@ reclone_if_stranded() {
   local primary position is_stranded
   primary=$(primary_except "$NODE_NAME") || return 0
   [[ $(state_of "$SELF") == detached ]] || return 0
-  position=$(sql "$SELF" 'SELECT greatest(pg_last_wal_receive_lsn(), pg_last_wal_replay_lsn())')
+
+  # A replica has no position of receipt until it has replayed all of its own WAL.
+  position=$(sql "$SELF" 'SELECT greatest(received, pg_last_wal_replay_lsn())
+    FROM pg_last_wal_receive_lsn() AS received WHERE received IS NOT NULL')
+  [[ $position ]] || return 0
 
   # The first eight digits of a file's name are the timeline.
   is_stranded=$(sql "$primary" "SELECT substr(pg_walfile_name('$position'), 9) < min(substr(name, 9))

@@ -93,7 +93,7 @@ nodes:
 
   server:
     count: servers
-    # A single server must run under Patroni before it gets a replica, and until it has lost the last.
+    # The primary must run under Patroni whenever it has a replica.
     scale_around_update: true
     resources:
       cpus: "{{ parameters.cpus }}"
@@ -117,6 +117,8 @@ nodes:
       PGPASSWORD: "{{ parameters.peer_password }}"
       PGDATABASE: postgres
       PGSSLMODE: require
+      # An impostor on a peer's address could otherwise ask for the password in plain text.
+      PGCHANNELBINDING: require
       SERVICE_ID: "{{ service.id }}"
       # WAL that waits for the archive must not fill the volume.
       QUEUE_MB: "{{ parameters.disk // 4 }}"
@@ -131,19 +133,16 @@ nodes:
     leader: primary
     grace: 10mins
     hooks:
-      # Only the first server of the first deployment gets new data. Patroni copies it to the other servers.
+      # Only the first server of the first deployment gets new data, which Patroni then copies.
       init:
-        - when: parameters.restore and node.mode == 'bootstrap' and not nodes.server | selectattr('mode', 'in', ['restart', 'replace']) | list
-          run: restore_data
+        - when: &is_first node.mode == 'bootstrap' and not nodes.server | selectattr('mode', 'in', ['restart', 'replace']) | list
+          run: if [[ $SOURCE ]]; then restore_data; else create_data; fi
           env: {SOURCE: "{{ parameters.restore }}", TARGET_TIME: "{{ parameters.restore_time }}", VOLUME_MB: "{{ node.volume_mb }}"}
           output: restored_until
           timeout: 24hrs
-        - when: node.mode == 'bootstrap' and not nodes.server | selectattr('mode', 'in', ['restart', 'replace']) | list
-          run: "[[ $SOURCE ]] || create_data; create_accounts"
-          env:
-            SOURCE: "{{ parameters.restore }}"
-            APP_PASSWORD: "{{ parameters.password }}"
-            ADMIN_PASSWORD: "{{ parameters.admin_password }}"
+        - when: *is_first
+          run: create_accounts
+          env: {APP_PASSWORD: "{{ parameters.password }}", ADMIN_PASSWORD: "{{ parameters.admin_password }}"}
       before_start: &publish
         - when: parameters.servers > 1 and 'restart' in nodes.etcd | map(attribute='mode')
           run: publish_settings
@@ -152,11 +151,15 @@ nodes:
       gate:
         - when: operation == 'restart'
           run: check_major_version; pem_gate certificate
-        - when: operation in ['remove', 'replace'] or nodes.server | selectattr('mode', 'eq', 'restart') | list | length > 1
+        - when: new_parameters and new_parameters.settings
+          run: check_new_settings
+          env: {SETTINGS: "{{ new_parameters.settings }}"}
+        - when: operation in ['remove', 'replace']
+          run: require_other_copy
+        - when: &has_replicas nodes.server | selectattr('mode', 'eq', 'restart') | list | length > 1
           run: cluster_can_spare_subject
       before_stop:
-        - when: &has_replicas nodes.server | selectattr('mode', 'eq', 'restart') | list | length > 1
-          run: hand_over
+        - {when: *has_replicas, run: hand_over}
       decommission:
         - {any: server, when: *has_replicas, run: publish_settings; hand_over}
       forget: ensure_other_primary
@@ -171,7 +174,7 @@ plans:
     description: Change the password of the user postgres
     phases:
       - {any: server, where: node.leader, run: set_password postgres}
-  # A replica must not have lower limits than its primary, so a rolling restart cannot lower a limit.
+  # A rolling restart cannot lower a limit, because a replica needs at least its primary's limits.
   lower-limits:
     description: Restart the servers that still have higher limits than the parameters ask for
     after: [restart]
@@ -203,7 +206,7 @@ plans:
     schedule: "{{ parameters.backup_schedule if parameters.backups else '' }}"
     recover: parameters.backups and nodes.server | selectattr('leader') | selectattr('needs_recovery') | list
     phases:
-      - {any: server, when: not parameters.backups, run: fail 'a backup needs backups=true'}
+      - {any: server, when: not parameters.backups, run: require_backups}
       - any: server
         where: node.leader and node.ready
         run: back_up

@@ -13,9 +13,13 @@ fail() {
 }
 
 push() {
+  # A promoted server archives its history file first. It cannot know whether the old primary has
+  # left a gap, or whether the storage has changed while it was cut off. A backup settles both.
+  [[ $1 != *.history ]] || echo "$1" >"$BACKUP_DUE"
+
   # pgBackRest's archive-push-queue-max would drop the file too, but would not tell the next backup.
   if is_queue_full; then
-    echo "$1" >"$ARCHIVE_GAP"
+    echo "$1" >"$BACKUP_DUE"
     echo "dropped $1 instead of archiving it, because more than $QUEUE_MB MiB of WAL are waiting" >&2
     return
   fi
@@ -29,7 +33,7 @@ push() {
   [[ ! -e $NEWER_STORAGE ]] || source "$NEWER_STORAGE"
   open_repository "$SERVICE"
   export PGBACKREST_STANZA=$SERVICE_ID
-  [[ $1 != *.history ]] || queue_missing_segments "$1"
+  [[ $1 != *.history ]] || queue_missing_segments
   pgbackrest archive-push "pg_wal/$1"
 
   trap - EXIT
@@ -41,9 +45,8 @@ is_queue_full() {
   ((${#waiting[@]} * SEGMENT_MB > QUEUE_MB))
 }
 
-# A promoted server archives the history file $1 first. It assumes that the old primary has archived
-# all full segments, but that server may have failed before. The server still has the newest
-# segments (wal_keep_size).
+# A promoted server assumes that the old primary has archived all full segments, but that server may
+# have failed before. This server still has the newest segments (wal_keep_size).
 queue_missing_segments() {
   local status segment archived
   for status in $(printf '%s\n' pg_wal/archive_status/* | grep -E '/[0-9A-F]{24}\.(done|ready)$' | sort --reverse); do
@@ -52,7 +55,6 @@ queue_missing_segments() {
     [[ ! $archived ]] || return 0
     [[ $status == *.ready ]] || mv "$status" "${status%.done}.ready"
   done
-  echo "$1" >"$ARCHIVE_GAP"
 }
 
 # Runs with the settings of `restore_data`. PostgreSQL takes any exit code up to 125 for the end of

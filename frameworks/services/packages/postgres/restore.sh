@@ -31,7 +31,9 @@ restore_data() {
     sleep 5
   done
 
-  PGUSER=postgres sql "/dev/shm:$PGPORT" "SELECT to_char(
+  # A subscription of the copy would consume or drop the source's slot on the publisher.
+  private_sql 'UPDATE pg_subscription SET subenabled = false, subslotname = NULL'
+  private_sql "SELECT to_char(
     coalesce(pg_last_xact_replay_timestamp(), to_timestamp($stop)) AT TIME ZONE 'UTC', 'YYYY-MM-DD\"T\"HH24:MI:SS\"Z\"')"
   pg_ctl stop --silent --timeout=3600
 }

@@ -6,7 +6,7 @@ create_data() {
   rm -rf "$PGDATA"
   # The built-in collation does not change with the C library, which would corrupt indexes.
   initdb --username=postgres --auth=reject --data-checksums --no-instructions --encoding=UTF8 \
-    --locale=C.UTF-8 --locale-provider=builtin
+    --locale=C.UTF-8 --locale-provider=builtin >&2
 }
 
 # Makes the data directory refer to the rendered files. The paths are relative, because replicas and
@@ -16,11 +16,22 @@ link_configuration() {
   echo 'include ../../conf/pg_hba.conf' >"$PGDATA/pg_hba.conf"
 }
 
-# Patroni and pg_ctl would hide why PostgreSQL refuses its configuration.
+# Lets PostgreSQL read its configuration and compute a value: `check_settings DIRECTORY [NAME]`.
+# Patroni and pg_ctl would hide the reason of a refusal.
 check_settings() {
   local log
-  log=$(postgres -D "$CONF" -C port 2>&1) ||
+  log=$(postgres -D "$1" -C "${2:-port}" 2>&1) ||
     fail "invalid parameter settings: $(sed -En '/auto\.conf/d; s/.*(LOG|FATAL): +//p' <<<"$log" | head -n 1)"
+}
+
+# In a gate, keeps a server from stopping for $SETTINGS with which it could not start.
+check_new_settings() {
+  # The sandbox outlives the task, and a gate that fails is repeated.
+  trap 'rm -rf trial' EXIT
+  initdb --no-sync --auth=reject trial >/dev/null
+  tr ';' '\n' <<<"$SETTINGS" >trial/postgresql.conf
+  # For this value, PostgreSQL also loads the libraries, which needs a data directory.
+  check_settings trial shared_memory_size
 }
 
 # While another server has data, that server can be the primary, even if it is about to leave.
@@ -31,10 +42,10 @@ uses_patroni() {
 run_server() {
   require_program postgres
   check_major_version
-  check_settings
+  check_settings "$CONF"
   create_server_certificate
   # These variables would override the settings of Patroni and of replication.
-  unset PGHOST PGPORT PGUSER PGPASSWORD PGDATABASE PGSSLMODE
+  unset PGHOST PGPORT PGUSER PGPASSWORD PGDATABASE PGSSLMODE PGCHANNELBINDING
   # After a crash, another process can have the recorded process id.
   rm -f "$PGDATA/postmaster.pid"
 
@@ -82,8 +93,20 @@ is_serving() {
   is_ready_replica "$status"
 }
 
+# Ends the check of the primary. The code 11 starts a backup, which closes a gap, or fails and is
+# reported.
+exit_as_leader() {
+  [[ ! -e $ARCHIVE_FAILS && ! -e $BACKUP_DUE ]] || exit 11
+  exit 10
+}
+
 # Prints the result of statements: `sql ADDRESS:PORT STATEMENTS [TIMEOUT]`.
 sql() {
   PGCONNECT_TIMEOUT=5 timeout "${3:-10s}" psql --no-psqlrc --quiet --tuples-only --no-align \
     --set=ON_ERROR_STOP=on --host="${1%:*}" --port="${1##*:}" <<<"$2"
+}
+
+# Asks the server that this hook has started on a socket: `private_sql STATEMENTS [TIMEOUT]`.
+private_sql() {
+  PGUSER=postgres PGCHANNELBINDING=disable sql "/dev/shm:$PGPORT" "$@"
 }

@@ -9,9 +9,9 @@
 NEWER_STORAGE=/dev/shm/storage
 # Exists in a server's container while the server cannot archive its WAL.
 ARCHIVE_FAILS=/dev/shm/archive-fails
-# Names the newest WAL file that the archive lacks for good, or its successor, until a later backup
-# exists.
-ARCHIVE_GAP=$DATA/archive-gap
+# Asks for a backup that begins after the WAL file that it names: a dropped file, or the history
+# file of a promotion. An empty file asks for any backup.
+BACKUP_DUE=$DATA/backup-due
 
 # Points pgBackRest to the repository of the services with the name $1.
 open_repository() {
@@ -40,11 +40,14 @@ region_of_bucket() {
 }
 
 # Passes the storage of this hook to the running server at ADDRESS:SQL_PORT. The keys stay out of
-# the volume and the sandbox, which more users can read.
+# the volume and the sandbox, and out of the text of statements, which more users can read.
 share_storage() {
   VARIABLES=$(declare -p "${!STORAGE_@}" | base64 --wrap=0) sql "$1" "$SILENCE
+    SET log_parameter_max_length = 0; SET auto_explain.log_min_duration = -1;
     \getenv variables VARIABLES
-    COPY (SELECT :'variables') TO PROGRAM 'base64 --decode >$NEWER_STORAGE.new && mv $NEWER_STORAGE.new $NEWER_STORAGE'"
+    SELECT set_config('mezzo.storage', \$1, false) \bind :variables \g /dev/null
+    COPY (SELECT current_setting('mezzo.storage'))
+      TO PROGRAM 'base64 --decode >$NEWER_STORAGE.new && mv $NEWER_STORAGE.new $NEWER_STORAGE'"
 }
 
 # Prints pgBackRest's list of stanzas and their backups as JSON.

@@ -47,7 +47,7 @@ create_server_certificate() {
   fi
 }
 
-# Calls etcd or Patroni: `https ADDRESS:PORT/PATH [CURL_ARGUMENT…]`. Fails unless the status is 2xx.
+# Calls etcd or Patroni: `https ADDRESS:PORT/PATH [CURL_ARGUMENT…]`. Only the status 2xx succeeds.
 https() {
   create_node_certificate
   curl --silent --show-error --fail-with-body --noproxy '*' --max-time 5 --cacert "$PEER_TLS/authority.pem" \
