@@ -24,7 +24,9 @@ mod suite {
     use std::process::Command;
 
     use anyhow::{Context, Result, ensure};
-    use mezzo_tests_harness::{ServiceCluster, ServiceOptions, ServiceTestbed, output};
+    use mezzo_tests_harness::{
+        JoinedServiceCluster, ServiceCluster, ServiceOptions, ServiceTestbed, output,
+    };
 
     use super::{copy_server, software};
     use crate::services::ledger::Ledger;
@@ -50,12 +52,12 @@ mod suite {
     }
 
     /// Runs `sql` as root on the newest member.
-    fn query(cluster: &ServiceCluster, service: &str, sql: &str) -> Result<String> {
+    fn query(cluster: &impl ServiceTestbed, service: &str, sql: &str) -> Result<String> {
         query_as(cluster, service, "root", &cluster.endpoint(service, "root_password")?, sql)
     }
 
     fn query_as(
-        cluster: &ServiceCluster,
+        cluster: &impl ServiceTestbed,
         service: &str,
         user: &str,
         password: &str,
@@ -151,6 +153,38 @@ mod suite {
         let restored = query(&cluster, "copy", RECORDS)?;
         assert!(restored.starts_with(&saved), "saved {saved:?}, restored {restored:?}");
         assert!(query_as(&cluster, "copy", "app", &old, RECORDS).is_err());
+        Ok(())
+    }
+
+    #[test]
+    fn restores_a_backup_from_the_storage_of_the_role() -> Result<()> {
+        let cluster = JoinedServiceCluster::start(1, &["mysql"])?;
+        let storage = cluster.start_storage()?;
+        cluster.laptop.script(&storage.storage_command("shop"))?;
+
+        let path = copy_server(&cluster)?;
+        let mirror = cluster.mirror.url();
+        let create = |name: &str, flags: &str| {
+            cluster.mezzo(&format!(
+                "service create mysql --name {name} --profile dev --set runtime=host \
+                 --set path={} --set mirror={mirror} {flags}",
+                path.display()
+            ))?;
+            cluster.wait_until_ready(name)
+        };
+
+        assert_eq!(create("db", "--set backups=true")?["backups"]["state"], "good");
+        query(&cluster, "db", "CREATE TABLE app.records (number INT PRIMARY KEY) SELECT 1 number")?;
+        cluster.mezzo("service run db backup --wait")?;
+        let time = cluster.endpoint("db", "last_backup")?;
+        cluster.mezzo("service delete db --data --wait")?;
+
+        // The backups of an empty service with the same name neither replace nor hide that backup.
+        create("db", "--set backups=true")?;
+        let objects = storage.objects()?;
+        create("copy", &format!("--set restore=db --set restore_before={time}"))?;
+        assert_eq!(query(&cluster, "copy", RECORDS)?, "1\n");
+        assert_eq!(storage.objects()?, objects);
         Ok(())
     }
 }

@@ -45,7 +45,7 @@ pub struct S3Server {
 }
 
 /// A file in the bucket.
-#[derive(Debug)]
+#[derive(Debug, PartialEq, Eq)]
 pub struct S3Object {
     pub key: String,
     pub size: u64,

@@ -1,5 +1,9 @@
-# A backup is a directory with `data.tar.gz` and `manifest`. The manifest is uploaded last, and has the format of
+# A backup in HDFS is a directory with `data.tar.gz` and `manifest`. The manifest is uploaded last, and has the format of
 # sha256sum. Its comment lists GTIDs that the backup is sure to contain.
+
+require_backups() {
+  fail "backups are off; run \`mezzo service update $SERVICE --set backups=true\`, or set the parameter hdfs"
+}
 
 # The agent would kill a server whose volume is overfull. A clone omits the numbered binary and relay logs.
 check_space() {
@@ -30,7 +34,6 @@ upload_snapshot() {
     tar -cC "$DATA/snapshot" mysql | gzip --fast | hdfs -put -f - "$URL/data.tar.gz"
     hdfs -put - "$URL/manifest" <manifest
   fi
-  rm -rf "$DATA/snapshot"
   echo "$URL"
 }
 
