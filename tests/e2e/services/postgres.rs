@@ -70,6 +70,7 @@ fn query_with(
 }
 
 mod suite {
+    mod backups;
     mod failovers;
     mod first_steps;
     mod operations;

@@ -59,8 +59,7 @@ fn replacements_wait_at_gates_and_keep_commits() -> Result<()> {
     let [primary, replica] = servers(&cluster)?.map(|server| text(&server["name"]).to_owned());
     ledger.operate(&cluster, &format!("node stop db {replica}"))?;
     cluster.mezzo(&format!("service node replace db {primary}"))?;
-    cluster
-        .wait_for("db", |status| waits_because(status, &format!("{replica} is neither")))?;
+    cluster.wait_for("db", |status| waits_because(status, "no other suitable node"))?;
     ledger.operate(&cluster, &format!("node start db {replica}"))?;
 
     // The failover needs the new members of etcd, and the new server's copy.
