@@ -153,7 +153,7 @@ nodes:
           run: check_major_version; pem_gate certificate
         - when: new_parameters and new_parameters.settings
           run: check_new_settings
-          env: {SETTINGS: "{{ new_parameters.settings }}"}
+          env: {SETTINGS: "max_connections={{ new_parameters.max_connections }};{{ new_parameters.settings }}"}
         - when: operation in ['remove', 'replace']
           run: require_other_copy
         - when: &has_replicas nodes.server | selectattr('mode', 'eq', 'restart') | list | length > 1

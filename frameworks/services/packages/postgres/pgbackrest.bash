@@ -4,8 +4,12 @@ set -euo pipefail
 source "$PACKAGE/storage.sh"
 # Patroni also archives files, before it rewinds a former primary.
 cd "$PGDATA"
+# Uploads must not inherit Patroni's short timeout for DNS.
+unset RES_OPTIONS
 
 SEGMENT_MB=16
+# Time for which an upload may delay the server's stop.
+STOP_DELAY_SECONDS=5
 
 fail() {
   echo "$*" >&2
@@ -25,19 +29,45 @@ push() {
   fi
 
   # A broken storage must not delay a stop or a rewind. The next primary archives the file.
-  if [[ -e $ARCHIVE_FAILS ]] && ! grep -qs '^ready' postmaster.pid; then
+  if [[ -e $ARCHIVE_FAILS ]] && ! is_server_running; then
     fail "did not archive $1, because the previous attempt has failed"
   fi
 
   trap 'touch "$ARCHIVE_FAILS"' EXIT
+  until_server_stops upload "$1" || fail "could not archive $1"
+  trap - EXIT
+  rm -f "$ARCHIVE_FAILS"
+}
+
+is_server_running() {
+  grep -qs '^ready' postmaster.pid
+}
+
+# Runs a function of this script. PostgreSQL refuses clients during its stop and waits for the
+# archive_command, so a storage that does not answer must not hold that command.
+until_server_stops() {
+  local worker watcher status=0
+  # timeout passes a signal on to all processes of the command.
+  timeout infinity bash "$0" "$@" &
+  worker=$!
+  (
+    while is_server_running; do sleep 1; done
+    sleep "$STOP_DELAY_SECONDS"
+    kill "$worker"
+  ) &>/dev/null &
+  watcher=$!
+
+  wait "$worker" || status=$?
+  kill "$watcher" 2>/dev/null || true
+  return "$status"
+}
+
+upload() {
   [[ ! -e $NEWER_STORAGE ]] || source "$NEWER_STORAGE"
   open_repository "$SERVICE"
   export PGBACKREST_STANZA=$SERVICE_ID
   [[ $1 != *.history ]] || queue_missing_segments
   pgbackrest archive-push "pg_wal/$1"
-
-  trap - EXIT
-  rm -f "$ARCHIVE_FAILS"
 }
 
 is_queue_full() {

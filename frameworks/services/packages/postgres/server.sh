@@ -16,22 +16,28 @@ link_configuration() {
   echo 'include ../../conf/pg_hba.conf' >"$PGDATA/pg_hba.conf"
 }
 
-# Lets PostgreSQL read its configuration and compute a value: `check_settings DIRECTORY [NAME]`.
-# Patroni and pg_ctl would hide the reason of a refusal.
+# Checks postgresql.conf in the directory $1. Patroni and pg_ctl would hide PostgreSQL's reason.
 check_settings() {
   local log
-  log=$(postgres -D "$1" -C "${2:-port}" 2>&1) ||
+  log=$(postgres -D "$1" -C port 2>&1) ||
     fail "invalid parameter settings: $(sed -En '/auto\.conf/d; s/.*(LOG|FATAL): +//p' <<<"$log" | head -n 1)"
 }
 
-# In a gate, keeps a server from stopping for $SETTINGS with which it could not start.
+# In a gate, tries $SETTINGS on an empty database, so that no server stops for settings with which
+# it could not serve. Some mistakes show only at the start, or at a login.
 check_new_settings() {
   # The sandbox outlives the task, and a gate that fails is repeated.
-  trap 'rm -rf trial' EXIT
-  initdb --no-sync --auth=reject trial >/dev/null
+  trap 'pg_ctl stop --pgdata=trial --mode=immediate &>/dev/null || true; rm -rf trial' EXIT
+  initdb --no-sync --username=postgres --auth=trust trial >/dev/null
   tr ';' '\n' <<<"$SETTINGS" >trial/postgresql.conf
-  # For this value, PostgreSQL also loads the libraries, which needs a data directory.
-  check_settings trial shared_memory_size
+  check_settings trial
+
+  create_server_certificate
+  pg_ctl start --pgdata=trial --options="-c listen_addresses= -c unix_socket_directories=/dev/shm -c port=$PGPORT \
+    -c ssl=on -c ssl_cert_file=$CLIENT_TLS/server.pem -c ssl_key_file=$CLIENT_TLS/server.key \
+    -c shared_buffers=16MB -c archive_mode=off -c logging_collector=off" &>trial.log &&
+    private_sql 'SELECT 1' &>>trial.log ||
+    fail "invalid parameter settings: $(sed -En 's/.*(FATAL|postgres): +//p' trial.log | head -n 1)"
 }
 
 # While another server has data, that server can be the primary, even if it is about to leave.

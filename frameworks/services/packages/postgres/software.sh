@@ -6,8 +6,6 @@ export LD_LIBRARY_PATH=$SOFTWARE/usr/lib/x86_64-linux-gnu OPENSSL_CONF=/dev/null
 # The packages contain no bytecode, and $SOFTWARE is read-only.
 export PYTHONPYCACHEPREFIX=$DATA/bytecode
 export PGDATA=$DATA/postgres
-# The archive's command must not inherit Patroni's short timeout for DNS.
-unset RES_OPTIONS
 
 check_major_version() {
   local stored installed
