@@ -64,7 +64,7 @@ pub use pattern::{Pattern, PatternError};
 pub use pending_cleanup::PendingCleanup;
 pub use phase::{Phase, Transition};
 pub use placement::{Crowding, Placement};
-pub use port_rotation::PortRotation;
+pub use port_rotation::{PortRotation, STATEFUL_PORTS};
 pub use rejections::{Rejection, Rejections};
 pub use retries::Retries;
 pub use stated_demands::StatedDemands;

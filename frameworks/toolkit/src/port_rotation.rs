@@ -1,6 +1,7 @@
 //! The order in which ports are chosen.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 
 use mezzo_types::{AgentId, Now, Ranges};
 
@@ -9,6 +10,9 @@ use crate::OfferPool;
 /// Start of the port range that agents offer by default. Lower ports are used last, because tasks
 /// ask for them by number, and other programs on the host may listen on them.
 const FIRST_DYNAMIC_PORT: u64 = 31000;
+/// End of the port range that agents offer by default. The rotation skips these ports while it has
+/// other dynamic ports, because a stateful node needs the same ports wherever it moves.
+pub const STATEFUL_PORTS: RangeInclusive<u64> = 31901..=32000;
 /// Lowest port to which the rotation descends. The ports below are those of well-known services.
 const FIRST_UNPRIVILEGED_PORT: u64 = 1024;
 /// Maximum number of agents whose position is remembered: twice the size of the largest tested
@@ -31,7 +35,10 @@ impl PortRotation {
         pool.last_port = known.or_else(|| {
             let free = pool.remaining().ports();
             let first = lowest_from(&free, FIRST_DYNAMIC_PORT)?;
-            let last = free.iter().last()?.1;
+            let mut last = free.iter().last()?.1;
+            if STATEFUL_PORTS.contains(&last) {
+                last = first.max(STATEFUL_PORTS.start() - 1);
+            }
             let microseconds = now.unix_ns.unsigned_abs() / 1000;
             (first + microseconds % (last - first + 1)).try_into().ok()
         });
@@ -52,11 +59,22 @@ impl PortRotation {
 /// below them.
 pub(crate) fn next_port(free: &Ranges, last: Option<u16>) -> Option<u16> {
     let last = last.map_or(0, u64::from);
-    let port = lowest_from(free, FIRST_DYNAMIC_PORT.max(last + 1))
+    let next = FIRST_DYNAMIC_PORT.max(last + 1);
+    let port = lowest_stateless_from(free, next)
+        .or_else(|| lowest_stateless_from(free, FIRST_DYNAMIC_PORT))
+        .or_else(|| lowest_from(free, next))
         .or_else(|| lowest_from(free, FIRST_DYNAMIC_PORT))
         .or_else(|| highest_below(free, last).filter(|port| *port >= FIRST_UNPRIVILEGED_PORT))
         .or_else(|| highest_below(free, FIRST_DYNAMIC_PORT))?;
     port.try_into().ok()
+}
+
+fn lowest_stateless_from(free: &Ranges, start: u64) -> Option<u64> {
+    let port = lowest_from(free, start)?;
+    if STATEFUL_PORTS.contains(&port) {
+        return lowest_from(free, STATEFUL_PORTS.end() + 1);
+    }
+    Some(port)
 }
 
 fn lowest_from(free: &Ranges, start: u64) -> Option<u64> {
