@@ -95,6 +95,16 @@ impl Ranges {
         self.0 = coalesce(pairs);
     }
 
+    /// Returns the numbers that are also in `other`.
+    #[must_use]
+    pub fn intersection(&self, other: &Ranges) -> Ranges {
+        let mut exclusive = self.clone();
+        exclusive.subtract(other);
+        let mut common = self.clone();
+        common.subtract(&exclusive);
+        common
+    }
+
     /// Removes the numbers in `other`. Ignores those that are not in this set.
     pub fn subtract(&mut self, other: &Ranges) {
         let mut removed = other.0.iter().copied().peekable();

@@ -64,6 +64,15 @@ impl Rejections {
         lacking.map(|(agent, _)| agent)
     }
 
+    /// Returns the fixed ports that the agent's last offer lacked, if it lacked nothing else.
+    pub fn missing_ports(&self, agent: &AgentId) -> Option<Vec<u16>> {
+        let number = |mismatch: &Mismatch| match mismatch {
+            Mismatch::Port(number) => Some(*number),
+            _ => None,
+        };
+        self.by_agent.get(agent)?.mismatches.iter().map(number).collect()
+    }
+
     /// Returns the causes in one sentence, the most frequent first: `not enough cpus on 2 of 3
     /// agents (needs 4, offered at most 2); port 80 is not offered on 1 of 3 agents`. Returns
     /// `None` if nothing is recorded.

@@ -22,7 +22,8 @@ use self::secrets::MASK;
 pub(crate) use self::secrets::{mask_urls, passwords, redact};
 use crate::ids::ServiceId;
 use crate::node::Node;
-use crate::package::{NodeType, Scope, accept_all, complete};
+use crate::package::{NodeType, Scope, accept_all, complete, text_of};
+use crate::ports::SharedPorts;
 use crate::{Error, Package, PackageError, ParameterType, ValueError, Values};
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -38,6 +39,8 @@ pub(crate) struct Definition {
     /// update reuses them.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub dropped_passwords: Values,
+    #[serde(default, skip_serializing_if = "SharedPorts::is_empty")]
+    pub shared_ports: SharedPorts,
     /// Has its own record, because it rarely changes.
     #[serde(skip)]
     pub package: Arc<Package>,
@@ -50,7 +53,9 @@ impl Definition {
         self.parameters.retain(|name, _| declared.contains_key(name));
         for (name, value) in accept_all(declared, changes)? {
             let old = self.parameters.insert(name.clone(), value.clone());
-            if declared[&name].is_fixed() && old.is_some_and(|old| old != value) {
+            // Another version of the package may have stored the same value with another type.
+            let differs = old.is_some_and(|old| text_of(&old) != text_of(&value));
+            if declared[&name].is_fixed() && differs {
                 let error = match declared[&name].r#type {
                     ParameterType::Password => ValueError::FixedPassword,
                     _ => ValueError::Fixed,
@@ -59,6 +64,7 @@ impl Definition {
             }
         }
         self.parameters = complete(declared, &self.parameters)?;
+        self.shared_ports.prune(&self.package);
 
         for kind in self.package.spec.nodes.values() {
             let count = self.parameters.get(&kind.count).and_then(Value::as_f64).unwrap_or(0.0);

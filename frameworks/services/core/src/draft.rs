@@ -11,7 +11,9 @@ use crate::definition::Definition;
 use crate::ids::ServiceId;
 use crate::package::{default_image, text_of};
 use crate::plan::Origin;
-use crate::{Command, Error, Package, ParameterType, PasswordError, Service, ValueError, Values};
+use crate::{
+    Command, Error, Package, ParameterType, PasswordError, PortRequest, Service, ValueError, Values,
+};
 
 /// Maximum length of a chain of services that use each other. Rendering follows the chain
 /// recursively.
@@ -25,6 +27,8 @@ pub struct Draft {
     pub service: Service,
     /// The services that the profile `dev` creates, each after the services that it uses.
     pub dependencies: Vec<Service>,
+    /// The ports that the shell must check against the master's list of agents.
+    pub new_ports: Vec<PortRequest>,
     /// The entry for the journal.
     pub(crate) note: Note,
 }
@@ -120,12 +124,14 @@ impl Draft {
         let kind = if is_rollback { Kind::Rollback } else { Kind::Change };
         let note = Note::new(subject, kind, summary);
 
-        let draft = Draft { service, dependencies: drafter.dependencies, note };
+        let dependencies = drafter.dependencies;
+        let mut draft = Draft { service, dependencies, new_ports: Vec::new(), note };
         if redefines {
             draft.check_sizes(cx)?;
             // A rollback repairs a running service, and only adds the copy of a stored release.
             if !is_rollback {
                 cx.ledger.check_shares(&draft.service, &draft.dependencies)?;
+                draft.new_ports = draft.find_new_ports(cx)?;
             }
         }
         Ok(draft)
@@ -135,6 +141,15 @@ impl Draft {
     #[must_use]
     pub fn by(self, author: Option<&str>) -> Draft {
         Draft { note: self.note.author(author), ..self }
+    }
+
+    fn find_new_ports(&self, cx: &Context) -> Result<Vec<PortRequest>, Error> {
+        let mut requests = Vec::new();
+        for service in self.dependencies.iter().chain([&self.service]) {
+            requests.push(service.new_ports(&cx.services)?);
+        }
+        requests.retain(|request| !request.is_empty());
+        Ok(requests)
     }
 
     fn check_sizes(&self, cx: &Context) -> Result<(), Error> {

@@ -3,7 +3,7 @@
 use mezzo_limits::Excess;
 use mezzo_toolkit::ConstraintError;
 use mezzo_toolkit::master_limits::SizeError;
-use mezzo_types::{RoleError, SecretNameError};
+use mezzo_types::{Ranges, RoleError, SecretNameError};
 use serde_json::Value;
 
 use crate::{ParameterType, Service};
@@ -84,10 +84,8 @@ pub enum Error {
         "the new package would delete nodes of the type '{0}'; make their count a parameter, and pass it with --set"
     )]
     FewerNodes(String),
-    #[error(
-        "the package has a new port with a fixed number, which the existing node {0} cannot get; first add the port as `auto`"
-    )]
-    Ports(String),
+    #[error(transparent)]
+    Port(#[from] PortError),
     #[error("the package fixes the number of nodes of the type '{0}'")]
     FixedCount(String),
     #[error(
@@ -127,6 +125,43 @@ impl Error {
 
     pub(crate) fn check_limit(what: &'static str, count: usize, max: usize) -> Result<(), Self> {
         if count > max { Err(Error::Limit(what, max)) } else { Ok(()) }
+    }
+}
+
+/// The reason why a node could never get a port. `parameter` is the parameter that sets the port.
+#[derive(Debug, thiserror::Error)]
+pub enum PortError {
+    #[error(
+        "too few agents offer the port {number}: {hostname} has only the ports {offered}; choose another port {}, or add {number} to the ports in the agents' --resources",
+        port_setting(.parameter.as_deref(), "same")
+    )]
+    Unoffered { number: u16, hostname: String, offered: Ranges, parameter: Option<String> },
+    #[error(
+        "too few agents offer the port {number}: another service keeps it on {hostname}; choose another port {}",
+        port_setting(.parameter.as_deref(), "same")
+    )]
+    Occupied { number: u16, hostname: String, parameter: Option<String> },
+    #[error(
+        "no {needed} agents offer the same port; give the agents equal ports in --resources, or give each node its own port {}",
+        port_setting(.parameter.as_deref(), "auto")
+    )]
+    NoneInCommon { needed: usize, parameter: Option<String> },
+    #[error(
+        "{node} and {rival} cannot both have the port {number}, because they share an agent; first move one of these nodes with `mezzo service node replace`"
+    )]
+    OneAgent { number: u16, node: String, rival: String },
+    #[error("two ports of {node} have the number {number}; give each port its own number")]
+    Repeated { number: u16, node: String },
+    #[error(
+        "the package has a new port that is not `auto`, which the existing node {0} cannot get; first add the port as `auto`"
+    )]
+    Added(String),
+}
+
+fn port_setting(parameter: Option<&str>, value: &str) -> String {
+    match parameter {
+        Some(parameter) => format!("with --set {parameter}={value}"),
+        None => format!("with `{value}` in the package"),
     }
 }
 

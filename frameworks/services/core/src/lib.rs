@@ -9,6 +9,7 @@
 //! | `backups` | the use of a role's backup storage |
 //! | `ids` | the ids of services, volumes, operations and tasks |
 //! | `node`, `pod` | a node's identity and volume, and its tasks |
+//! | `ports` | the kinds of ports, the choice of their numbers, and the check that agents have them |
 //! | `plan`, `action` | plans, phases, steps, and the actions of each operation |
 //! | `service` | one service: derives plans, runs their steps, and uses offers |
 //! | `scheduler`, `draft` | all services: inputs, requests and timers |
@@ -35,6 +36,7 @@ mod node;
 mod package;
 mod plan;
 mod pod;
+mod ports;
 mod records;
 mod release;
 mod scheduler;
@@ -46,11 +48,13 @@ mod unmanaged;
 pub use backups::{BACKUP_PLAN, StorageVersion};
 pub use draft::Draft;
 pub use error::{
-    AdoptionError, Error, PackageError, PasswordError, RestoreError, ValueError, Violation,
+    AdoptionError, Error, PackageError, PasswordError, PortError, RestoreError, ValueError,
+    Violation,
 };
 pub use io::{Command, Config, Effect, Input};
 pub use package::{Files, Package, Parameter, ParameterType, Values};
 pub use plan::{Operation, StepState};
+pub use ports::PortRequest;
 pub use records::SERVICE_PREFIX;
 pub use scheduler::Scheduler;
 pub use service::{Executor, Service};

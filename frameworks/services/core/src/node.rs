@@ -1,14 +1,13 @@
 //! One member of a service, which outlives its tasks and even its volume.
 
-use std::collections::BTreeMap;
-
 use mezzo_toolkit::{AgentProfile, Backoff, Condition, Rejections};
-use mezzo_types::AgentId;
+use mezzo_types::{AgentId, Ranges};
 use serde::{Deserialize, Serialize};
 
 use crate::api::NodeState;
 use crate::ids::VolumeId;
 use crate::pod::{Pod, Readiness, Task};
+use crate::ports::Ports;
 use crate::release::{AppliedRelease, Layout};
 use crate::{Operation, Values};
 
@@ -38,7 +37,10 @@ pub(crate) struct Node {
     /// The release whose additional resources are reserved.
     #[serde(skip)]
     pub room: Option<u64>,
-    pub ports: BTreeMap<String, u16>,
+    pub ports: Ports,
+    /// The unreserved ports in the latest offer of the node's agent, while the node is blank.
+    #[serde(skip)]
+    pub free_ports: Ranges,
     pub mode: Mode,
     pub goal: Goal,
     pub volume: Option<Volume>,
@@ -164,6 +166,11 @@ impl Node {
 
     pub fn has_volume(&self, id: VolumeId) -> bool {
         self.volume.iter().chain(&self.replacement).any(|volume| volume.id == id)
+    }
+
+    /// Returns whether the node has the port `number`, or gets it with the newest release.
+    pub fn has_or_awaits_port(&self, number: u16) -> bool {
+        self.ports.values().chain(self.layout.fixed_ports.values()).any(|port| *port == number)
     }
 
     /// Returns whether the node has data that it must not give up yet.

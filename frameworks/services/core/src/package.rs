@@ -7,7 +7,7 @@ mod software;
 mod spec;
 mod validation;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error as _;
 use std::fmt::Display;
 
@@ -172,6 +172,14 @@ impl Package {
     /// Returns whether a parameter is the number of nodes of a type.
     pub(crate) fn is_count(&self, parameter: &str) -> bool {
         self.spec.nodes.values().any(|kind| kind.count == parameter)
+    }
+
+    /// Returns the names of the parameters that a template of the manifest reads.
+    pub(crate) fn parameters_in(&self, source: &str) -> BTreeSet<String> {
+        let template = complexity::template(source)
+            .and_then(|source| self.templates.template_from_str(source));
+        let variables = template.iter().flat_map(|template| template.undeclared_variables(true));
+        variables.filter_map(|name| Some(name.strip_prefix("parameters.")?.to_owned())).collect()
     }
 
     /// Returns the files that tasks need.

@@ -57,7 +57,8 @@ pub(crate) struct Layout {
 
 impl Layout {
     pub fn of(sizes: &Sizes) -> Layout {
-        let ports = sizes.ports.iter().filter_map(|(name, port)| Some((name.clone(), (*port)?)));
+        let ports =
+            sizes.ports.iter().filter_map(|(name, port)| Some((name.clone(), port.number()?)));
         Layout { volume_mb: sizes.volume_mb.to_f64(), fixed_ports: ports.collect() }
     }
 }

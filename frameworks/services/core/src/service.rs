@@ -73,8 +73,9 @@ use crate::ids::OwnerId;
 use crate::node::{Node, Volume};
 use crate::package::Scope;
 use crate::plan::{Origin, Plan, Step};
+use crate::ports::PortRequest;
 use crate::release::Releases;
-use crate::{Operation, PackageError, ParameterType};
+use crate::{Error, Operation, PackageError, ParameterType};
 
 /// The state of a service, which is stored as one record.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -123,8 +124,8 @@ struct Session {
     recoveries: BTreeMap<String, u64>,
     /// The time at which unanswered calls are repeated.
     audit_at_ns: Option<u64>,
-    /// True if a step has added or removed a node, which needs a plan.
-    has_scaled: bool,
+    /// True if a node was added, removed or unplaced without a command, and has no step yet.
+    needs_plan: bool,
     /// True while a plan changes nodes, or follows such a change. Steps cannot see the other plans.
     is_changing: bool,
     /// True if an agent could not create a container, and no task has started since.
@@ -188,6 +189,21 @@ impl Service {
     pub fn secrets(&self) -> BTreeMap<String, SecretName> {
         let secrets = self.definition.given(ParameterType::Secret);
         secrets.filter_map(|(name, secret)| Some((name.clone(), secret.parse().ok()?))).collect()
+    }
+
+    /// Returns the ports that this draft adds to the stored `services`.
+    pub(crate) fn new_ports(&self, services: &Services) -> Result<PortRequest, Error> {
+        let no_nodes = BTreeMap::new();
+        let old = services.get(self.name()).map_or(&no_nodes, |old| &old.nodes);
+        let others = services.values().filter(|other| other.name() != self.name());
+        let foreign = Vec::from_iter(others.flat_map(Service::lasting_nodes));
+        PortRequest::new(&self.definition, &Vec::from_iter(self.lasting_nodes()), old, &foreign)
+    }
+
+    /// Returns the nodes whose reservations are not about to be freed.
+    fn lasting_nodes(&self) -> impl Iterator<Item = &Node> {
+        let keeps_data = self.deletion != Some(Deletion::DeleteData);
+        self.nodes.values().filter(move |node| keeps_data && !node.is_leaving)
     }
 
     pub(crate) fn definition(&self) -> &Definition {

@@ -7,8 +7,8 @@ parameters:
   cpus: {type: number, default: 2, min: 0.01, description: CPUs of each node}
   heap: {type: integer, default: 4096, min: 256, description: Java heap in MiB}
   disk: {type: integer, default: 51200, min: 1024, description: Size of each volume in MiB}
-  cql_port: {type: integer, default: 9042, min: 0, max: 65535, description: "Port for clients, or 0 for any free ports"}
-  gossip_port: {type: integer, default: 7000, min: 0, max: 65535, fixed: true, description: "Port for peers, or 0 for any free ports"}
+  cql_port: {default: same, description: "Port for clients: a number, `same` for one free port, or `auto` for any free ports"}
+  gossip_port: {default: same, fixed: true, description: "Port for peers: a number, `same` or `auto`"}
   datacenter: {default: datacenter1, fixed: true, description: Name of the data center}
   seeds: {type: integer, default: 3, min: 1, description: Number of seed nodes}
   tokens: {type: integer, default: 32, min: 1, max: 256, fixed: true, description: Number of random tokens of each node}
@@ -48,8 +48,8 @@ profiles:
     cpus: 0.05
     heap: 256
     disk: 1024
-    cql_port: 0
-    gossip_port: 0
+    cql_port: auto
+    gossip_port: auto
     tokens: 4
     java_options: >-
       -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -XX:+UnlockDiagnosticVMOptions -XX:-BytecodeVerificationRemote
@@ -64,8 +64,8 @@ nodes:
       mem: "{{ parameters.heap * 3 // 2 + 384 }}"
       volume: "{{ parameters.disk }}"
     ports:
-      cql: "{{ parameters.cql_port or 'auto' }}"
-      gossip: "{{ parameters.gossip_port or 'auto' }}"
+      cql: "{{ parameters.cql_port }}"
+      gossip: "{{ parameters.gossip_port }}"
       jmx: auto
     env:
       # A node that crashes at the end of its decommission must start, so that the hook can run again.

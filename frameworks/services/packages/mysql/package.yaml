@@ -10,7 +10,7 @@ parameters:
   buffer_pool: {type: integer, default: 2048, min: 32, description: Size of InnoDB's buffer pool in MiB}
   max_connections: {type: integer, default: 200, min: 40, description: Maximum number of connections to each server}
   disk: {type: integer, default: 20480, min: 512, description: Space for data and logs in MiB. A volume is twice as large with backups or hdfs}
-  port: {type: integer, default: 3306, min: 0, max: 65535, description: "Port of all servers, or 0 for any free ports"}
+  port: {default: same, description: "Port of all servers: a number, `same` for one free port, or `auto` for any free ports"}
   expel_timeout: {type: integer, default: 5, min: 0, max: 3600, description: Seconds until the group expels a member that it suspects}
   settings: {default: "", description: "Further options of mysqld, as NAME=VALUE;NAME=VALUE"}
   password: {type: password, plan: set-password, overlap: true, description: Password of the user app}
@@ -40,7 +40,7 @@ rules:
 storage: {backups: backups, restore: parameters.restore and '/' not in parameters.restore}
 
 profiles:
-  dev: {servers: 1, cpus: 0.05, buffer_pool: 32, max_connections: 50, disk: 1024, port: 0, expel_timeout: 0}
+  dev: {servers: 1, cpus: 0.05, buffer_pool: 32, max_connections: 50, disk: 1024, port: auto, expel_timeout: 0}
 
 nodes:
   server:
@@ -50,7 +50,7 @@ nodes:
       mem: "{{ parameters.buffer_pool * 9 // 8 + parameters.max_connections * 2 + 896 }}"
       volume: "{{ parameters.disk * (2 if parameters.backups or parameters.hdfs else 1) }}"
       hook_mem: 384
-    ports: {sql: "{{ parameters.port or 'auto' }}"}
+    ports: {sql: "{{ parameters.port }}"}
     env:
       MYSQL_PWD: "{{ parameters.group_password }}"
       SELF: "{{ node.address }}:{{ node.ports.sql }}"
@@ -147,4 +147,4 @@ warnings:
   - >-
     {% if nodes.server | map(attribute='ports.sql') | unique | list | length > 1 -%}
     the port of `primary` changes at a failover, because the servers have different ports;
-    use `members`, or run the servers on different agents and set the parameter port{% endif %}
+    use `members`, or run the servers on different agents and set port=same{% endif %}

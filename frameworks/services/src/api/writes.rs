@@ -1,5 +1,7 @@
 //! Requests that change a service, and their permissions.
 
+use std::time::Duration;
+
 use axum::extract::Request;
 use axum::response::Response;
 use http::{Method, Uri};
@@ -7,9 +9,11 @@ use mezzo_access::{Caller, SchedulerKind};
 use mezzo_authorization::{AccessDenied, Action, Object};
 use mezzo_http_server::{BodyError, query_value, query_values, read_body};
 use mezzo_scheduler_shell::{DispatchError, Handle};
+use mezzo_sdk::Master;
 use mezzo_services_core::api::{Changes, PackageSource};
-use mezzo_services_core::{Command, Draft, Package, Scheduler, Service};
+use mezzo_services_core::{Command, Draft, Error, Package, PortRequest, Scheduler, Service};
 use serde_json::{from_slice, from_value};
+use tokio::time::timeout;
 use uuid::Uuid;
 
 use super::secrets::NewSecrets;
@@ -24,6 +28,9 @@ const BODY_BYTES_MAX: usize = 512 << 10;
 /// Estimated memory of parsed JSON, for each byte of its text.
 const MEMORY_PER_BYTE: usize = 64;
 
+/// Maximum time for which a request waits for the list of agents.
+const AGENTS_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// A command on its way to the leader's loop.
 #[derive(Clone)]
 struct Submission {
@@ -35,6 +42,7 @@ struct Submission {
     after: Vec<String>,
     has_pinned_secrets: bool,
     has_found_storage: bool,
+    has_checked_ports: bool,
 }
 
 enum Outcome {
@@ -44,6 +52,8 @@ enum Outcome {
     NeedsSecrets(NewSecrets),
     /// The service begins to use the backup storage of this role, which must exist.
     NeedsStorage(String),
+    /// The agents must have these ports.
+    NeedsAgents(Vec<PortRequest>),
 }
 
 pub(super) async fn answer(
@@ -90,6 +100,7 @@ pub(super) async fn answer(
         after,
         has_pinned_secrets: false,
         has_found_storage: false,
+        has_checked_ports: false,
     };
     loop {
         let attempt = submission.clone();
@@ -103,8 +114,26 @@ pub(super) async fn answer(
                 storages::require(&leader.master, &role).await?;
                 submission.has_found_storage = true;
             }
+            Outcome::NeedsAgents(ports) => {
+                check_ports(&leader.master, &ports).await?;
+                submission.has_checked_ports = true;
+            }
         }
     }
+}
+
+/// Accepts the ports if the master does not list its agents. The change may be urgent, and the
+/// status names a missing port too.
+async fn check_ports(master: &Master, requests: &[PortRequest]) -> Result<(), Error> {
+    let Ok(Ok(agents)) = timeout(AGENTS_TIMEOUT, master.agents()).await else {
+        tracing::warn!("could not list the agents; accepting the ports of a service unchecked");
+        return Ok(());
+    };
+
+    for request in requests {
+        request.check(&agents)?;
+    }
+    Ok(())
 }
 
 /// Refuses unknown names, so that `dryRun`, as the app scheduler spells it, does not make a real
@@ -154,6 +183,7 @@ fn apply(state: &mut State, submission: Submission) -> Result<Outcome, ApiError>
         is_dry_run,
         after,
         has_pinned_secrets,
+        has_checked_ports,
         has_found_storage,
     } = submission;
     let State { core, daemon, clock, encryption, storages, .. } = state;
@@ -199,6 +229,9 @@ fn apply(state: &mut State, submission: Submission) -> Result<Outcome, ApiError>
         draft.service.check_times(core.service(name).ok(), clock.now())?;
     }
 
+    if !has_checked_ports && !draft.new_ports.is_empty() {
+        return Ok(Outcome::NeedsAgents(draft.new_ports));
+    }
     if !has_pinned_secrets
         && let Some(secrets) = NewSecrets::of(&draft.service, core.service(name).ok())
     {

@@ -11,7 +11,8 @@ use super::{Definition, Sizes};
 use crate::ids::ServiceId;
 use crate::node::{Mode, Node, Stage, Volume};
 use crate::package::{Scope, Texts, stable_hash};
-use crate::{Error, Package, ValueError, Values, launch};
+use crate::ports::{Port, WantedPorts};
+use crate::{Error, Package, PackageError, PortError, ValueError, Values, launch};
 
 const SAMPLE_ID: ServiceId = ServiceId(0x0000_0000_0000_4000_8000_0000_0000_0000);
 const SAMPLE_COUNT: u32 = 3;
@@ -94,8 +95,8 @@ impl Definition {
         let sizes = self.sizes(&sample, &scope)?;
         let has_ports = node.volume.is_some() || !node.ports.is_empty();
         let mut new_ports = sizes.ports.iter().filter(|(name, _)| !node.ports.contains_key(*name));
-        if has_ports && new_ports.any(|(_, fixed)| fixed.is_some()) {
-            return Err(Error::Ports(node.name.clone()));
+        if has_ports && new_ports.any(|(_, port)| *port != Port::Auto) {
+            return Err(PortError::Added(node.name.clone()).into());
         }
 
         let amounts = Vec::from_iter(
@@ -106,15 +107,23 @@ impl Definition {
         );
         let sidecars = Vec::from_iter(kind.sidecars.values().map(|sidecar| &sidecar.run));
         let (_, scope) = self.without_changeable_passwords().stand_in(node);
-        let settings = json!([
-            self.setup(&sample, &scope)?,
-            amounts,
-            kind.run,
-            kind.ready,
-            kind.grace,
-            sidecars
-        ]);
-        Ok((stable_hash(settings.to_string().as_bytes()), sizes))
+        let mut settings = vec![
+            json!(self.setup(&sample, &scope)?),
+            json!(amounts),
+            json!(kind.run),
+            json!(kind.ready),
+            json!(kind.grace),
+            json!(sidecars),
+        ];
+        // Omitted if absent, so that earlier fingerprints stay valid.
+        settings.extend(kind.ready_interval.map(|interval| json!(interval)));
+        Ok((stable_hash(json!(settings).to_string().as_bytes()), sizes))
+    }
+
+    /// Returns the ports that a node with its own settings asks for.
+    pub fn wanted_ports(&self, node: &Node) -> Result<WantedPorts, PackageError> {
+        let (sample, scope) = self.stand_in(node);
+        Ok(self.sizes(&sample, &scope)?.ports)
     }
 
     /// Checks the size of a node's server and sidecars. Its real peers and the files of used

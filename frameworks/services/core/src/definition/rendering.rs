@@ -9,6 +9,7 @@ use super::Definition;
 use crate::api::Endpoints;
 use crate::node::Node;
 use crate::package::{Scope, Software, Texts, text_of};
+use crate::ports::{Port, WantedPorts};
 use crate::{Files, PackageError, ParameterType};
 
 /// The resources of a node.
@@ -19,13 +20,12 @@ pub(crate) struct Sizes {
     pub hook_mem_mb: Scalar,
     pub volume_mb: Scalar,
     pub sidecar_mem_mb: BTreeMap<String, Scalar>,
-    /// `None` stands for `auto`.
-    pub ports: BTreeMap<String, Option<u16>>,
+    pub ports: WantedPorts,
 }
 
 impl Sizes {
     pub fn fixed_port(&self, name: &str) -> Option<u16> {
-        self.ports.get(name).copied().flatten()
+        self.ports.get(name)?.number()
     }
 }
 
@@ -69,13 +69,13 @@ impl Definition {
                 .ok_or_else(|| package.error(&path, format!("'{text}' is not a positive amount")))
         };
 
-        let port = |(name, text): (String, String)| match text.parse() {
-            Ok(port @ 1..) => Ok((name, Some(port))),
-            _ if text == "auto" => Ok((name, None)),
-            _ => Err(package.error(
-                &["nodes", &node.kind, "ports", &name],
-                format!("'{text}' is neither a port nor `auto`"),
-            )),
+        let port = |(name, text): (String, String)| {
+            let shared = self.shared_ports.get(&node.kind, &name);
+            let port = Port::parse(&text, shared).ok_or_else(|| {
+                let message = format!("'{text}' is neither a port number, nor `same`, nor `auto`");
+                package.error(&["nodes", &node.kind, "ports", &name], message)
+            })?;
+            Ok((name, port))
         };
 
         let ports = package.render_all(&["nodes", &node.kind, "ports"], &kind.ports, scope)?;

@@ -11,6 +11,7 @@ use crate::context::Context;
 use crate::ids::{TaskName, VolumeId};
 use crate::node::{Goal, Mode, Node, Stage, Volume};
 use crate::pod::{Pod, Task, TaskRole};
+use crate::ports::{Ports, WantedPorts, in_order_of_choice};
 use crate::release::AppliedRelease;
 use crate::{AdoptionError, Error, Values};
 
@@ -100,7 +101,10 @@ impl Service {
             node.pod = Some(Pod { executor: info.clone(), ..Pod::default() });
             node.volume = Some(Volume { id, agent, stage: Stage::Initialized, is_lost: false });
             node.volume_mb = node.mounted_volume_mb();
-            node.ports = self.name_ports(&node, info);
+            let wanted = self.definition.wanted_ports(&node)?;
+            node.ports = name_ports(&wanted, &node.ports, info);
+            // Clients use the ports of the running tasks, whatever the backup says.
+            self.definition.shared_ports.set(&node.kind, &wanted, &node.ports);
             node.forget_failures();
             // No release has this fingerprint, so the node counts as outdated.
             let number = self.releases.newest;
@@ -158,32 +162,6 @@ impl Service {
         Ok(Node::new(kind, index, Mode::Restart, Values::new()))
     }
 
-    /// Gives the ports of a pod their names. Automatic ports were chosen in the order of their
-    /// names, from the top.
-    fn name_ports(&self, node: &Node, pod: &v1::ExecutorInfo) -> BTreeMap<String, u16> {
-        let ranges = Resources::from_proto(&pod.resources).unwrap_or_default().ports();
-        let numbers = ranges.iter().flat_map(|(first, last)| first..=last);
-        let mut unnamed: BTreeSet<u16> = numbers.flat_map(u16::try_from).collect();
-
-        let mut ports = BTreeMap::new();
-        let wanted = self.definition.rehearse_node(node).map(|(_, sizes)| sizes.ports);
-        let fixed = wanted.into_iter().flatten().filter_map(|(name, port)| Some((name, port?)));
-        for (name, port) in fixed.chain(node.ports.clone()) {
-            if !ports.contains_key(&name) && unnamed.remove(&port) {
-                ports.insert(name, port);
-            }
-        }
-
-        for name in self.definition.type_of(node).ports.keys() {
-            if !ports.contains_key(name)
-                && let Some(port) = unnamed.pop_last()
-            {
-                ports.insert(name.clone(), port);
-            }
-        }
-        ports
-    }
-
     /// Forgets the nodes without a volume that exceed the numbers in the parameters.
     fn drop_unneeded_nodes(&mut self) {
         let is_unplaced = |node: &&Node| node.volume.is_none() && node.is_blank();
@@ -195,4 +173,28 @@ impl Service {
         }
         self.nodes.retain(|name, _| !unneeded.contains(name));
     }
+}
+
+/// Gives the ports of a pod their names. `known` has the node's ports in the backup. The other
+/// numbers were chosen from the top.
+fn name_ports(wanted: &WantedPorts, known: &Ports, pod: &v1::ExecutorInfo) -> Ports {
+    let ranges = Resources::from_proto(&pod.resources).unwrap_or_default().ports();
+    let mut unnamed: BTreeSet<u16> = ranges.values().flat_map(u16::try_from).collect();
+
+    let mut ports = Ports::new();
+    let fixed = wanted.iter().filter_map(|(name, port)| Some((name.clone(), port.number()?)));
+    for (name, port) in fixed.chain(known.clone()) {
+        if !ports.contains_key(&name) && unnamed.remove(&port) {
+            ports.insert(name, port);
+        }
+    }
+
+    for (name, _) in in_order_of_choice(wanted) {
+        if !ports.contains_key(name)
+            && let Some(port) = unnamed.pop_last()
+        {
+            ports.insert(name.clone(), port);
+        }
+    }
+    ports
 }

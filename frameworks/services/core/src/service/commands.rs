@@ -64,7 +64,14 @@ impl Service {
                 package.spec.tasks().any(|task| task.output.as_ref() == Some(name))
             });
             node.settings = self.definition.accept_settings(&node.settings)?;
+        }
+
+        // A port that becomes `same` keeps a number that clients know: preferably the leader's.
+        let mut nodes = Vec::from_iter(self.nodes.values_mut());
+        nodes.sort_by_key(|node| (node.ports.is_empty(), !node.is_leader(), node.index));
+        for node in nodes {
             let (fingerprint, sizes) = self.definition.rehearse_node(node)?;
+            self.definition.shared_ports.complete(&node.kind, &sizes.ports, &node.ports);
             node.fingerprint = fingerprint;
             node.layout = Layout::of(&sizes);
         }

@@ -88,7 +88,8 @@ impl Service {
         let mut pod = launch::pod_demand(self.role(), &sizes, node.ports.values().copied());
         if node.ports.is_empty() {
             let ports = sizes.ports.values();
-            pod.ports.extend(ports.map(|port| port.map_or(PortDemand::Any, PortDemand::Fixed)));
+            pod.ports
+                .extend(ports.map(|port| port.number().map_or(PortDemand::Any, PortDemand::Fixed)));
         }
 
         let Some(mut statement) = Statement::new(&launch::reservation(pod, &sizes)) else {

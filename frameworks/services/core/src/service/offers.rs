@@ -15,6 +15,7 @@ use crate::context::Context;
 use crate::ids::{OperationId, VolumeId, VolumeOperation};
 use crate::node::{Goal, Node, Volume};
 use crate::plan::{Origin, Shortage, Step};
+use crate::ports::unreserved_ports;
 
 /// Time for which the master keeps back resources that the service cannot use. A new need revives
 /// the offers.
@@ -257,6 +258,9 @@ impl Service {
         for node in self.nodes.values_mut() {
             if node.volume.as_ref().is_some_and(|volume| volumes.contains(&volume.id)) {
                 node.volume_mb = offered_volume_mb(node, &pool).or(node.volume_mb);
+            }
+            if node.is_blank() && node.agent() == Some(&pool.agent().id) {
+                node.free_ports = unreserved_ports(&pool);
             }
         }
 

@@ -1,22 +1,20 @@
 //! Chooses the agent and the ports for a new volume, and reserves them.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use mezzo_toolkit::{Demand, Mismatch, OfferPool, Placement};
-use mezzo_types::{NetworkMode, Scalar};
+use mezzo_types::{NetworkMode, Ranges, Scalar};
 
 use super::Service;
 use super::offers::Offer;
 use crate::context::Context;
 use crate::definition::Sizes;
 use crate::node::{Node, Stage, Volume};
+use crate::ports::{Port, PortChooser, unreserved_ports};
 use crate::{Error, launch};
 
 /// No new volume goes to an agent whose maintenance begins within this time.
 pub(super) const MAINTENANCE_LEAD: Duration = Duration::from_secs(300);
-
-type Ports = BTreeMap<String, u16>;
 
 impl Service {
     /// Reserves a new volume on the least crowded agent. If the node has a volume, the new volume
@@ -25,6 +23,21 @@ impl Service {
         &mut self,
         name: &str,
         offers: &mut [Offer],
+        cx: &Context,
+    ) -> Result<(), Error> {
+        let chooser = self.port_chooser(offers.iter().map(|offer| &offer.pool), cx);
+        self.reserve_in_best_offer(name, offers, &chooser, cx)?;
+        if self.move_shared_ports(name, offers, &chooser, cx)? {
+            self.reserve_in_best_offer(name, offers, &chooser, cx)?;
+        }
+        Ok(())
+    }
+
+    fn reserve_in_best_offer(
+        &mut self,
+        name: &str,
+        offers: &mut [Offer],
+        chooser: &PortChooser,
         cx: &Context,
     ) -> Result<(), Error> {
         let mut node = self.nodes[name].clone();
@@ -37,7 +50,7 @@ impl Service {
             let mut pool = offer.pool.clone();
             let agent = pool.agent().as_ref().clone();
             let ports = if node.ports.is_empty() {
-                choose_ports(&sizes.ports, &pool, &self.taken_ports(cx))
+                chooser.choose(&sizes.ports, &unreserved_ports(&pool))
             } else {
                 node.ports.clone()
             };
@@ -71,6 +84,7 @@ impl Service {
             offer.commit(pool);
             let slot = if node.volume.is_some() { &mut node.replacement } else { &mut node.volume };
             *slot = Some(Volume { id, agent, stage: Stage::Requested, is_lost: false });
+            self.definition.shared_ports.complete(&node.kind, &sizes.ports, &ports);
             node.ports = ports;
             node.rejections.clear();
             self.serial += 1;
@@ -79,6 +93,69 @@ impl Service {
 
         self.nodes.insert(name.to_owned(), node);
         Ok(())
+    }
+
+    /// Chooses other shared ports if an offer lacks only those ports, and no node of the type has
+    /// begun to start. The empty volumes of the type are then reserved again. Returns whether the
+    /// ports have changed.
+    fn move_shared_ports(
+        &mut self,
+        name: &str,
+        offers: &[Offer],
+        chooser: &PortChooser,
+        cx: &Context,
+    ) -> Result<bool, Error> {
+        let node = &self.nodes[name];
+        let is_unused = |peer: &Node| peer.is_blank() && peer.claim.is_none() && peer.pod.is_none();
+        // The wait for the volumes of the previous change limits the rate of changes.
+        if node.volume.is_some()
+            || !self.doomed.is_empty()
+            || !self.of_type(&node.kind).all(is_unused)
+        {
+            return Ok(false);
+        }
+
+        let mut wanted = self.sizes_for_new_volume(node, cx)?.ports;
+        let shared = wanted.values().filter(|port| port.is_shared());
+        let old = Vec::from_iter(shared.filter_map(|port| port.number()));
+        for port in wanted.values_mut().filter(|port| port.is_shared()) {
+            *port = Port::Shared(None);
+        }
+
+        let blocked = offers.iter().filter(|offer| {
+            let missing = node.rejections.missing_ports(&offer.pool.agent().id);
+            missing.is_some_and(|missing| missing.iter().all(|port| old.contains(port)))
+        });
+        let mut choices = blocked
+            .filter_map(|offer| self.ports_in_common_with_peers(node, &offer.pool))
+            .map(|free| chooser.choose(&wanted, &free));
+        let Some(ports) = choices.find(|ports| ports.len() == wanted.len()) else {
+            return Ok(false);
+        };
+
+        let kind = node.kind.clone();
+        self.definition.shared_ports.set(&kind, &wanted, &ports);
+        for peer in self.nodes.values_mut().filter(|peer| peer.kind == kind) {
+            self.doomed.extend(peer.volume.take());
+            peer.ports.clear();
+            peer.free_ports = Ranges::new();
+            peer.layout.fixed_ports.retain(|_, number| !old.contains(number));
+        }
+        self.session.needs_plan = true;
+        Ok(true)
+    }
+
+    /// Returns the offered ports that are also free on the agents of the node's peers, or `None` if
+    /// a peer has the offer's agent.
+    fn ports_in_common_with_peers(&self, node: &Node, offer: &OfferPool) -> Option<Ranges> {
+        let mut free = unreserved_ports(offer);
+        for peer in self.of_type(&node.kind).filter(|peer| peer.volume.is_some()) {
+            if peer.agent() == Some(&offer.agent().id) {
+                return None;
+            }
+            free = free.intersection(&peer.free_ports);
+        }
+        Some(free)
     }
 
     /// Chooses the ports that an update has added. Returns false if the offer has too few ports.
@@ -95,7 +172,8 @@ impl Service {
             return true;
         }
 
-        let ports = choose_ports(&missing, pool, &self.taken_ports(cx));
+        let chooser = self.port_chooser([pool].into_iter(), cx);
+        let ports = chooser.choose(&missing, &unreserved_ports(pool));
         let Some(node) = self.nodes.get_mut(name) else { return false };
         if ports.len() < missing.len() {
             let mismatch =
@@ -147,36 +225,12 @@ impl Service {
         });
     }
 
-    /// Returns the ports of the nodes of all services.
-    fn taken_ports(&self, cx: &Context) -> BTreeSet<u16> {
+    fn port_chooser<'a>(
+        &self,
+        offers: impl Iterator<Item = &'a OfferPool>,
+        cx: &Context,
+    ) -> PortChooser {
         let nodes = cx.services.values().chain([self]).flat_map(|service| service.nodes.values());
-        nodes.flat_map(|node| node.ports.values().copied()).collect()
+        PortChooser::new(nodes.flat_map(|node| node.ports.values().copied()), offers)
     }
-}
-
-/// A replacement needs the same ports on another agent. So this prefers ports that no other node
-/// has `taken`, and begins with the highest port, whereas other frameworks begin with the lowest.
-fn choose_ports(
-    wanted: &BTreeMap<String, Option<u16>>,
-    pool: &OfferPool,
-    taken: &BTreeSet<u16>,
-) -> Ports {
-    let unreserved =
-        pool.remaining().filter(|resource| resource.reservation_role() != Some(pool.role()));
-    let ranges = Vec::from_iter(unreserved.ports().iter());
-    let offered = ranges.iter().rev().flat_map(|(first, last)| {
-        let last = u64::from(u16::MAX).min(*last);
-        (*first..=last).rev().map(|port| port as u16)
-    });
-    let free = offered.filter(|port| !wanted.values().any(|fixed| *fixed == Some(*port)));
-    let preferred = free.clone().filter(|port| !taken.contains(port));
-    let mut candidates = preferred.chain(free.filter(|port| taken.contains(port)));
-
-    let mut ports = Ports::new();
-    for (name, fixed) in wanted {
-        if let Some(port) = fixed.or_else(|| candidates.next()) {
-            ports.insert(name.clone(), port);
-        }
-    }
-    ports
 }

@@ -182,7 +182,7 @@ impl Service {
     }
 
     pub(super) fn trigger_plans(&mut self, cx: &Context) {
-        if std::mem::take(&mut self.session.has_scaled) || self.needs_update() {
+        if std::mem::take(&mut self.session.needs_plan) || self.needs_update() {
             self.plan_configuration();
         }
 

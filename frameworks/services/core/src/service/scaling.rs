@@ -12,7 +12,7 @@ impl Service {
         grown.add_nodes(&NewNodes { r#type: kind, ..NewNodes::default() })?;
         cx.ledger.check_record(&grown)?;
         cx.ledger.check_shares(&grown, &[])?;
-        grown.session.has_scaled = true;
+        grown.session.needs_plan = true;
         *self = grown;
         Ok(())
     }
@@ -30,7 +30,7 @@ impl Service {
             node.is_leaving = true;
         }
         shrunk.redefine(&shrunk.counts()?)?;
-        shrunk.session.has_scaled = true;
+        shrunk.session.needs_plan = true;
         *self = shrunk;
         Ok(())
     }

@@ -149,6 +149,7 @@ impl Service {
             .chain(overdue)
             .chain(nodes)
             .chain(volumes)
+            .chain(self.nodes.values().find_map(|node| self.port_hint(node)))
             .chain(self.single_agent_hint())
             .chain(self.image_hint())
             .collect()
@@ -174,6 +175,21 @@ impl Service {
             "if the agents cannot pull the image, name a copy with `mezzo service update {} --set image=IMAGE`, or create a service with --set runtime=host to use the agents' programs",
             self.name()
         ))
+    }
+
+    /// Names an agent that would suit the node if it had the node's ports.
+    fn port_hint(&self, node: &Node) -> Option<String> {
+        node.rejections.iter().find_map(|(agent, rejection)| {
+            let port = *node.rejections.missing_ports(agent)?.first()?;
+            let mut peers = self.nodes.values().filter(|peer| peer.name != node.name);
+            if peers.any(|peer| peer.agent() == Some(agent) && peer.has_or_awaits_port(port)) {
+                return None;
+            }
+            Some(format!(
+                "{} could run on {}, but the port {port} is not free there; stop the task that holds that port, or add an agent",
+                node.name, rejection.hostname
+            ))
+        })
     }
 
     /// Suggests the profile `dev` if a new service does not fit the only agent. That profile clears
