@@ -14,6 +14,7 @@ use std::fmt::Display;
 use minijinja::syntax::SyntaxConfig;
 use minijinja::value::ValueKind;
 use minijinja::{AutoEscape, Environment, Expression, UndefinedBehavior, escape_formatter};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 
 use self::output::Output;
@@ -33,6 +34,11 @@ const FILES_MAX: usize = 64;
 
 /// Maximum number of instructions for one template, so that a mistake does not stall the scheduler.
 const FUEL: u64 = 1_000_000;
+
+/// The characters that the filter `urlencode` replaces. MiniJinja's own filter keeps `/`, which
+/// would end a password. `*` is valid everywhere in a URL, and keeps a masked password readable.
+const URL_ENCODED: &AsciiSet =
+    &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b'*');
 
 /// Texts by file name.
 pub type Files = BTreeMap<String, String>;
@@ -300,6 +306,7 @@ fn compile(files: &Files) -> Result<Environment<'static>, PackageError> {
     templates.set_auto_escape_callback(|_| AutoEscape::None);
     templates.set_fuel(Some(FUEL));
     templates.set_debug(true);
+    templates.add_filter("urlencode", urlencode);
     // Configuration files expect `true`, not Python's `True`.
     templates.set_formatter(|out, state, value| match value.kind() {
         ValueKind::Bool => Ok(write!(out, "{}", value.is_true())?),
@@ -313,6 +320,10 @@ fn compile(files: &Files) -> Result<Environment<'static>, PackageError> {
             .map_err(|error| in_file(&error))?;
     }
     Ok(templates)
+}
+
+fn urlencode(text: &str) -> String {
+    utf8_percent_encode(text, URL_ENCODED).to_string()
 }
 
 fn in_file(error: &minijinja::Error) -> PackageError {

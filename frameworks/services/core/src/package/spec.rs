@@ -33,6 +33,7 @@ pub(crate) struct Spec {
     pub plans: BTreeMap<String, PlanSpec>,
     pub storage: Option<StorageSpec>,
     pub endpoints: Texts,
+    pub app_secrets: Vec<String>,
     pub client_files: Texts,
     pub warnings: Vec<String>,
 }

@@ -71,6 +71,10 @@ pub(super) fn validate(package: &Package) -> Outcome {
     for (name, plan) in &spec.plans {
         root.at("plans").at(name).plan(plan)?;
     }
+    for name in &spec.app_secrets {
+        let is_endpoint = spec.endpoints.contains_key(name);
+        root.at("app_secrets").at(name).require(is_endpoint, "must name an endpoint")?;
+    }
     if let Some(storage) = &spec.storage {
         root.at("storage").storage(storage)?;
     }

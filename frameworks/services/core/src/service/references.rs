@@ -8,7 +8,7 @@ use super::Service;
 use crate::context::Services;
 use crate::{PackageError, ParameterType};
 
-/// The only confidential endpoint that apps can receive.
+/// The confidential endpoint that apps can receive although the package does not list it.
 const CLIENT_PASSWORD: &str = "password";
 
 impl Service {
@@ -23,17 +23,20 @@ impl Service {
             return Ok(references);
         }
 
+        let package = &self.definition.package;
         let role = self.definition.text("role", None);
         let masked = self.endpoints(services, false)?.endpoints;
         for (endpoint, value) in self.endpoints(services, true)?.endpoints {
             let reference = format!("{SERVICE_SCHEME}{}/{endpoint}", self.name());
             // An endpoint that withholds its password is empty, but its name would look like a
             // leak.
-            let mut passwords = self.definition.package.parameters_of(ParameterType::Password);
+            let mut passwords = package.parameters_of(ParameterType::Password);
             let is_public = masked.get(&endpoint) == Some(&value)
                 && passwords.all(|(name, _)| *name != endpoint);
-            if (is_public || endpoint == CLIENT_PASSWORD) && reference.parse::<SecretName>().is_ok()
-            {
+            let is_for_apps =
+                endpoint == CLIENT_PASSWORD || package.spec.app_secrets.contains(&endpoint);
+
+            if (is_public || is_for_apps) && reference.parse::<SecretName>().is_ok() {
                 references.insert((role.to_owned(), reference), value);
             }
         }

@@ -19,6 +19,7 @@ fn mistakes_are_reported_with_name_and_line() {
         ("forget: forget", "forgot: forget", "unknown variant `forgot`"),
         ("each: data", "each: date", "unknown node type"),
         ("parameters.nodes <", "parameters.knots <", "parameters.knots"),
+        ("endpoints: {", "app_secrets: [url]\nendpoints: {", "must name an endpoint"),
         ("default: 3", "default: 9", "above the maximum of 5"),
     ];
 

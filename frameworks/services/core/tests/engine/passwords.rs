@@ -63,6 +63,29 @@ fn password_is_published_after_its_plan_despite_failovers() {
 }
 
 #[test]
+fn apps_receive_only_the_listed_url_with_the_published_password() {
+    let endpoints = "app_secrets: [url]
+endpoints: {url: &url 'db://app:{{ parameters.password | urlencode }}@db', unlisted: *url, ";
+    let mut world = World::new(0, &manifest().replace("endpoints: {", endpoints));
+    world.finish();
+    let reference = |world: &World, endpoint: &str| {
+        let key = ("services".to_owned(), format!("service://db/{endpoint}"));
+        world.scheduler.references("db").unwrap().remove(&key)
+    };
+
+    world.set("password", "a/b@c:d é%").unwrap();
+    next_task(&mut world, "data-2");
+    assert_eq!(reference(&world, "url").unwrap(), "db://app:old@db");
+
+    world.finish();
+    assert_eq!(reference(&world, "url").unwrap(), "db://app:a%2Fb%40c%3Ad%20%C3%A9%25@db");
+    assert_eq!(reference(&world, "unlisted"), None);
+
+    let masked = world.scheduler.endpoints(world.scheduler.service("db").unwrap(), false);
+    assert_eq!(masked.unwrap().endpoints["url"], "db://app:********@db");
+}
+
+#[test]
 fn cancel_and_rollback_remove_the_unpublished_password() {
     let cancel = Command::Plan { action: PlanAction::Cancel, plan: None, force: false };
     for undo in [cancel, Command::Rollback] {
