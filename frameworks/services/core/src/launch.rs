@@ -24,7 +24,7 @@ const HELPER_CPUS_MIN: Scalar = Scalar::from_thousandths(20);
 
 const GRACE: Duration = Duration::from_secs(120);
 const TIMEOUT: Duration = Duration::from_secs(600);
-const CHECK_INTERVAL_SECONDS: f64 = 2.0;
+const READY_INTERVAL: Duration = Duration::from_secs(2);
 
 const RUNNER: &str = include_str!("runner.sh");
 
@@ -95,13 +95,14 @@ pub(crate) fn servers(
 
     let grace_period = Some(duration(kind.grace.map_or(GRACE, |grace| grace.0)));
     let kill_policy = Some(v1::KillPolicy { grace_period });
+    let interval = kind.ready_interval.map_or(READY_INTERVAL, |interval| interval.0);
     let check = v1::CheckInfo {
         r#type: Some(v1::check_info::Type::Command as i32),
         command: Some(v1::check_info::Command {
             command: runner("check", kind.ready.as_deref().unwrap_or("true")),
         }),
         delay_seconds: Some(0.0),
-        interval_seconds: Some(CHECK_INTERVAL_SECONDS),
+        interval_seconds: Some(interval.as_secs_f64()),
         ..Default::default()
     };
 

@@ -255,8 +255,13 @@ impl Node {
         self.readiness() >= Some(Readiness::Ready)
     }
 
-    pub fn is_leader(&self) -> bool {
+    pub fn claims_to_lead(&self) -> bool {
         self.readiness() > Some(Readiness::Ready)
+    }
+
+    /// Returns whether the node claims to lead, and no peer has superseded that claim.
+    pub fn is_leader(&self) -> bool {
+        self.claims_to_lead() && self.pod.as_ref().is_some_and(|pod| pod.has_leader_name)
     }
 
     pub fn needs_recovery(&self) -> bool {

@@ -20,6 +20,9 @@ pub(crate) struct Pod {
     /// The fingerprint of the node's release at the launch.
     pub fingerprint: u64,
     pub readiness: Readiness,
+    /// The start of a claim to lead that a failed check has interrupted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lapsed_claim_unix_ns: Option<i64>,
     /// True if the leader's DNS name points to the server.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_leader_name: bool,
@@ -110,11 +113,20 @@ impl Pod {
             exit_code = Some(code.min(EXIT_LEADER));
         }
 
-        self.readiness = match (exit_code, self.readiness) {
-            (Some(0), _) => Readiness::Ready,
-            (Some(EXIT_LEADER), leader @ Readiness::Leader { .. }) => leader,
-            (Some(EXIT_LEADER), _) => Readiness::Leader { since_unix_ns: unix_ns },
-            (_, before) => before.min(Readiness::Unready),
+        // A leader that was paused may not know of its successor yet, so its claim keeps its age.
+        let claim_unix_ns = match self.readiness {
+            Readiness::Leader { since_unix_ns } => Some(since_unix_ns),
+            _ => self.lapsed_claim_unix_ns.take(),
+        };
+        self.readiness = match exit_code {
+            Some(0) => Readiness::Ready,
+            Some(EXIT_LEADER) => {
+                Readiness::Leader { since_unix_ns: claim_unix_ns.unwrap_or(unix_ns) }
+            }
+            _ => {
+                self.lapsed_claim_unix_ns = claim_unix_ns;
+                self.readiness.min(Readiness::Unready)
+            }
         };
     }
 }

@@ -285,6 +285,7 @@ impl Service {
     /// Does everything that needs no further input.
     pub(crate) fn settle(&mut self, cx: &mut Context) {
         self.observe_agents(cx);
+        self.assign_leader_names();
         self.review_hold(cx);
         if !self.is_held() {
             self.act(cx);

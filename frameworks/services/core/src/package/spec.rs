@@ -71,6 +71,7 @@ pub(crate) struct NodeType {
     pub run: String,
     pub sidecars: BTreeMap<String, Sidecar>,
     pub ready: Option<String>,
+    pub ready_interval: Option<Period>,
     pub leader: Option<String>,
     pub grace: Option<Period>,
     pub hooks: BTreeMap<Hook, Tasks>,

@@ -1,6 +1,8 @@
 //! The checks of a package that need no values for its parameters.
 
 use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
+use std::time::Duration;
 
 use super::spec::{PlanSpec, StorageSpec};
 use super::{
@@ -13,6 +15,9 @@ use crate::{PackageError, Values};
 /// Limits that bound the size of a service's record.
 const OUTPUTS_MAX: usize = 4;
 const TASKS_MAX: usize = 128;
+
+/// Each check starts a shell, and a leader's name moves only with a check.
+const READY_INTERVALS: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(60);
 
 const VARIABLES: [&str; 10] = [
     "service",
@@ -174,6 +179,10 @@ impl<'a> Place<'a> {
             "needs 1 to 15 lower-case letters",
         )?;
         self.require(!kind.run.is_empty(), "`run` is missing")?;
+        self.at("ready_interval").require(
+            kind.ready_interval.is_none_or(|interval| READY_INTERVALS.contains(&interval.0)),
+            "must be between 1secs and 60secs",
+        )?;
 
         let is_count = kind.count.parse::<u8>().is_ok()
             || self.has_parameter(&kind.count, ParameterType::Integer);

@@ -10,8 +10,6 @@ use crate::pod::Readiness;
 
 impl Service {
     pub(super) fn publish_names(&mut self, cx: &mut Context) {
-        self.assign_leader_names();
-
         let leaders = self
             .nodes
             .values()
@@ -38,7 +36,7 @@ impl Service {
     /// Gives each type's name to the latest claimant whose agent answers. Without such a node the
     /// name stays where it is: a server with a failed check or a silent agent often still leads,
     /// and then no peer takes over.
-    fn assign_leader_names(&mut self) {
+    pub(super) fn assign_leader_names(&mut self) {
         let holders = self.nodes.values().filter(|node| keeps_leader_name(node));
         let held_types = BTreeSet::from_iter(holders.map(|node| &node.kind));
         // A stored claim may be that of a dead node, so it takes the name from no other node.
@@ -46,7 +44,7 @@ impl Service {
         let mut claimants = Vec::from_iter(
             self.nodes
                 .values()
-                .filter(|node| node.is_leader() && may_claim(node) && !node.is_suspect()),
+                .filter(|node| node.claims_to_lead() && may_claim(node) && !node.is_suspect()),
         );
 
         // The latest claim comes last, and so replaces earlier claims.

@@ -53,6 +53,27 @@ fn silent_leader_keeps_its_name_until_another_node_claims_it() {
 }
 
 #[test]
+fn resumed_leader_does_not_take_the_name_from_its_successor() {
+    let mut world = World::deployed();
+    check(&mut world, "data-0", 1);
+    world.tick();
+    check(&mut world, "data-1", 10);
+    expect_primary(&mut world, Some("data-1"));
+
+    world.fail_over();
+    world.wait(5);
+    check(&mut world, "data-0", 10);
+    expect_primary(&mut world, Some("data-1"));
+    let leaders = world.status().nodes.into_iter().filter(|node| node.leader);
+    assert_eq!(Vec::from_iter(leaders.map(|node| node.name)), ["data-1"]);
+
+    // A node that has followed makes a new claim.
+    check(&mut world, "data-0", 0);
+    check(&mut world, "data-0", 10);
+    expect_primary(&mut world, Some("data-0"));
+}
+
+#[test]
 fn suspect_node_is_unknown_and_delays_drains() {
     let mut world = World::deployed();
     let agent = world.agent_of("data-2");

@@ -20,6 +20,7 @@ fn mistakes_are_reported_with_name_and_line() {
         ("each: data", "each: date", "unknown node type"),
         ("parameters.nodes <", "parameters.knots <", "parameters.knots"),
         ("endpoints: {", "app_secrets: [url]\nendpoints: {", "must name an endpoint"),
+        ("leader: primary", "ready_interval: 2mins", "between 1secs and 60secs"),
         ("default: 3", "default: 9", "above the maximum of 5"),
     ];
 
