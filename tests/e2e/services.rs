@@ -13,6 +13,7 @@ mod kafka;
 mod ledger;
 mod mysql;
 mod packages;
+mod ports;
 mod postgres;
 mod references;
 mod software;

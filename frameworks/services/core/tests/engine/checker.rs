@@ -27,6 +27,8 @@ pub struct Checker {
     pub deadly: BTreeSet<String>,
     /// The versions with which a server was ready.
     pub working_versions: BTreeSet<u64>,
+    /// The ports on which servers have listened for clients.
+    pub client_ports: BTreeSet<String>,
     /// The effects that dry runs have listed, each with the version of its node.
     announced: BTreeSet<(String, u64)>,
     /// The version of each node's latest server.
@@ -225,6 +227,7 @@ impl Checker {
 
             self.history.push(format!("{mode} {node}"));
             self.volumes.insert(volume.clone(), node.clone());
+            self.client_ports.extend(task.env.get("NODE_PORT_CLIENT").cloned());
         }
 
         self.tasks.insert(id.to_owned(), task);

@@ -8,7 +8,7 @@ use mezzo_services_core::Input;
 use mezzo_tests_scripted_master::{Event, Master, Settings, Task};
 use mezzo_types::{ProblemKind, Resources};
 
-const ROLE: &str = "services/db";
+pub const ROLE: &str = "services/db";
 pub const AGENTS: usize = 7;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

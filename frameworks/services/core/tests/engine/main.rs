@@ -11,6 +11,7 @@ mod machines;
 mod packages;
 mod passwords;
 mod plans;
+mod ports;
 mod records;
 mod releases;
 mod requests;

@@ -102,9 +102,13 @@ fn empty_update_after_an_upgrade_restarts_nothing() {
 fn every_stored_field_has_a_sample() {
     let mut world = World::new(0, &backups::manifest());
     world.set("schedule", "0 3 * * *").unwrap();
+    world.set("port", "same").unwrap();
     world.finish();
     let leader = world.cluster.find("server", "data-0").unwrap();
     world.cluster.check(&leader, backups::NEEDS_RECOVERY);
+    let claimant = world.cluster.find("server", "data-2").unwrap();
+    world.cluster.check(&claimant, 10);
+    world.cluster.check(&claimant, 1);
     world.cluster.is_cleanup_stuck = true;
     let server = world.cluster.find("server", "data-1").unwrap();
     world.cluster.delay_exit(&server, 0);

@@ -6,6 +6,7 @@ use mezzo_services_core::api::{NodeAction, NodeState, PlanAction, ServiceState};
 
 use crate::backups;
 use crate::cluster::{AGENTS, Condition, agent_resources};
+use crate::ports::{Rivals, with_shared_port};
 use crate::requests::{request, set_own_version};
 use crate::world::{BROKEN, CRASHING, MANIFEST, Store, World};
 
@@ -20,12 +21,16 @@ const FIRST_MACHINE_SEED: u64 = 900;
 /// The first seed whose package makes backups to a storage.
 const FIRST_BACKUP_SEED: u64 = 950;
 
+/// The first seed whose nodes share a port, for which other frameworks compete.
+const FIRST_PORT_SEED: u64 = 975;
+
 /// Seeds that have found bugs.
 const REGRESSIONS: [u64; 6] = [68, 236, 396, 713, 880, 931];
 
 #[test]
 fn invariants_hold_and_service_converges() {
-    let samples = [0, FIRST_MACHINE_SEED, FIRST_BACKUP_SEED].map(|first| (first..).take(4));
+    let firsts = [0, FIRST_MACHINE_SEED, FIRST_BACKUP_SEED, FIRST_PORT_SEED];
+    let samples = firsts.map(|first| (first..).take(4));
     run_all(samples.into_iter().flatten().chain(REGRESSIONS));
 }
 
@@ -55,12 +60,17 @@ pub fn stores(seed: u64) -> Vec<Store> {
 }
 
 fn run(seed: u64) {
-    let manifest = if seed >= FIRST_BACKUP_SEED { &backups::manifest() } else { MANIFEST };
-    simulate(&mut World::new(seed, manifest), seed);
+    let manifest = match seed {
+        ..FIRST_BACKUP_SEED => MANIFEST.to_owned(),
+        FIRST_BACKUP_SEED..FIRST_PORT_SEED => backups::manifest(),
+        FIRST_PORT_SEED.. => with_shared_port(&backups::manifest()),
+    };
+    simulate(&mut World::new(seed, &manifest), seed);
 }
 
 fn simulate(world: &mut World, seed: u64) {
     world.failover_percent = world.random(8);
+    let rivals = (seed >= FIRST_PORT_SEED).then(|| Rivals::surprise(world));
     // Half of the seeds disturb the first deployment.
     if seed.is_multiple_of(2) {
         world.finish();
@@ -85,7 +95,13 @@ fn simulate(world: &mut World, seed: u64) {
         }
     }
 
+    if let Some(rivals) = rivals {
+        rivals.leave(world);
+    }
     converge(world);
+    if seed >= FIRST_PORT_SEED {
+        assert_eq!(world.checker.client_ports.len(), 1, "the shared port differs or has changed");
+    }
     if seed >= FIRST_BACKUP_SEED {
         backups::check_at_rest(world);
     }
