@@ -131,9 +131,13 @@ impl Agent {
             .and_then(|number| call::Type::try_from(number).ok())
             .unwrap_or(call::Type::Unknown)
             .as_str_name();
+
         match &self.backend {
             Backend::Grpc(_) => {
-                let answer = self.grpc(name)?.invoke(call).await;
+                // tonic's future holds several copies of the call. Without the box, it would be
+                // part of each method's future, and a caller of many methods could overflow its
+                // stack.
+                let answer = Box::pin(self.grpc(name)?.invoke(call)).await;
                 answer
                     .map(tonic::Response::into_inner)
                     .map_err(|status| self.status_error(name, status))
