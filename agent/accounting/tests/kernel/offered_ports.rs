@@ -181,9 +181,11 @@ fn unregistered_cgroup_receives_at_ports_that_are_not_offered() {
 
 #[test]
 fn default_policy_refuses_only_offered_ports_that_the_task_does_not_hold() {
-    // Tries TCP, UDP and, if the kernel has it, MPTCP (262), each over IPv4 and IPv6.
+    // Tries TCP, UDP and, if it is enabled, MPTCP (262), each over IPv4 and IPv6.
     const BIND: &str = "import errno, os\n\
-        KINDS = [(TCP, 0), (UDP, 0)] + [(TCP, 262)] * os.path.exists('/proc/sys/net/mptcp')\n\
+        SWITCH = '/proc/sys/net/mptcp/enabled'\n\
+        has_mptcp = os.path.exists(SWITCH) and open(SWITCH).read().strip() == '1'\n\
+        KINDS = [(TCP, 0), (UDP, 0)] + [(TCP, 262)] * has_mptcp\n\
         def bind(family, kind, port):\n\
         \x20   s = socket.socket(family, *kind); s.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)\n\
         \x20   try: s.bind(('', port)); return 'ok'\n\
