@@ -1,5 +1,5 @@
-//! Validation of the COMMIT call, which places tasks on several agents atomically and without
-//! offers.
+//! Validation of the COMMIT call, which places tasks on several agents atomically. The call names
+//! no offers, so a framework can plan it from its offers or from AVAILABILITY.
 //!
 //! Bad input refuses the call. A lack of resources is not bad input, because the framework's view
 //! is always slightly out of date: the allocator reports it as a conflict afterwards.
@@ -9,7 +9,6 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use mezzo_master_allocator::{Conflict, Obstacle};
 use mezzo_proto::v1;
-use mezzo_proto::v1::framework_info::capability::Type as Capability;
 use mezzo_proto::v1::scheduler::call;
 use mezzo_proto::v1::scheduler::event::commit_result::{self, conflict::Reason};
 use mezzo_types::{AgentId, RESOURCES_MAX, Resources};
@@ -43,11 +42,6 @@ pub(super) struct AgentPlan {
 
 /// Checks everything except the tasks themselves. Returns the commit's role.
 pub(super) fn check_shape(framework: &Framework, commit: &call::Commit) -> Result<String, Refusal> {
-    if !framework.has_capability(Capability::OptimisticOffers) {
-        return Err(invalid!(
-            "COMMIT needs the capability OPTIMISTIC_OFFERS: add it to framework_info.capabilities"
-        ));
-    }
     validation::id::check("commit.id", &commit.id)?;
 
     let tasks = operations(&commit.agents).flat_map(tasks_of).count();

@@ -21,7 +21,7 @@ fn optimistic() -> v1::FrameworkInfo {
     info
 }
 
-/// Agents with four CPUs, and an optimistic framework that has suppressed offers.
+/// Agents with four CPUs, and a framework that commits tasks.
 struct Fixture {
     cluster: Cluster,
     agents: Vec<(LinkId, String)>,
@@ -30,11 +30,21 @@ struct Fixture {
 }
 
 impl Fixture {
+    /// Subscribes an optimistic framework that has suppressed offers.
     fn new(agents: usize) -> Self {
         let mut cluster = Cluster::new();
         let (stream, id) = cluster.framework(optimistic());
         cluster.call(stream, &id, call::Type::Suppress, |_| {}).expect("the call should be valid");
         let agents = (0..agents).map(|_| cluster.agent("cpus:4")).collect();
+        Fixture { cluster, agents, stream, id }
+    }
+
+    /// Subscribes an ordinary framework, which then holds an offer of each agent.
+    fn with_offers(agents: usize) -> Self {
+        let mut cluster = Cluster::new();
+        let (stream, id) = cluster.framework(in_role("gang"));
+        let agents = (0..agents).map(|_| cluster.agent("cpus:4")).collect();
+        cluster.advance(ROUND);
         Fixture { cluster, agents, stream, id }
     }
 
@@ -91,6 +101,18 @@ fn gang_is_stored_in_one_command_before_its_result() {
     assert_eq!(fixture.cluster.log.len(), before + 1);
     assert_eq!(fixture.cluster.latest_after[&fixture.stream], Position(before as u64 + 1));
     assert_eq!(fixture.cluster.fail_over().registry.placements.len(), 2);
+}
+
+#[test]
+fn ordinary_framework_commits_on_its_own_offers() {
+    let mut fixture = Fixture::with_offers(2);
+    let (rival, _) = fixture.cluster.framework(in_role("rival"));
+
+    // The rival has the lower share afterwards, so only the offers secure these resources.
+    assert_eq!(fixture.commit(&[("a", 0, 4), ("b", 1, 4)]), Ok(vec![]));
+    assert_eq!(fixture.cluster.registry.placements.len(), 2);
+    assert_eq!(fixture.changes(), []);
+    assert!(fixture.cluster.take_events(rival).iter().all(|event| event.offers.is_none()));
 }
 
 #[test]
