@@ -44,9 +44,14 @@ impl Agent {
         self.is_gone || self.is_unreachable || self.suspicion.is_some()
     }
 
-    pub(crate) fn can_be_offered(&self, now_ms: u64) -> bool {
+    /// Returns whether the agent takes new tasks.
+    pub(crate) fn is_active(&self) -> bool {
         let is_leaving = self.is_draining || self.is_deactivated || self.is_shutting_down;
-        !self.is_silent() && !is_leaving && self.offer.is_none() && self.refused_until_ms <= now_ms
+        !self.is_silent() && !is_leaving
+    }
+
+    pub(crate) fn can_be_offered(&self, now_ms: u64) -> bool {
+        self.is_active() && self.offer.is_none() && self.refused_until_ms <= now_ms
     }
 
     pub(crate) fn make_offer(

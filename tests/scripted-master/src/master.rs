@@ -12,8 +12,9 @@ use mezzo_proto::v1::TaskState::{
 use mezzo_proto::v1::master::response::get_executors::Executor;
 use mezzo_proto::v1::master::response::{GetAgents, GetState, get_agents};
 use mezzo_proto::v1::offer::Operation;
-use mezzo_proto::v1::scheduler::event::AgentConditions;
-use mezzo_proto::v1::scheduler::{Call, Demand};
+use mezzo_proto::v1::scheduler::event::commit_result::{Conflict, conflict};
+use mezzo_proto::v1::scheduler::event::{AgentConditions, CommitResult};
+use mezzo_proto::v1::scheduler::{Call, Demand, call};
 use mezzo_proto::v1::task_status::{Reason, Source};
 use mezzo_proto::v1::{self, TaskState, TaskStatus};
 use mezzo_types::{
@@ -35,6 +36,7 @@ pub enum Event {
     OperationUpdate(v1::OperationStatus),
     AgentRemoved(AgentId),
     AgentConditions(AgentConditions),
+    CommitResult(CommitResult),
 }
 
 /// The settings for a scheduler whose inputs have the type `I`.
@@ -457,6 +459,8 @@ impl<I> Master<I> {
             self.accept(&accept.offer_ids[0], &accept.operations, accept.filters);
         } else if let Some(decline) = call.decline {
             self.accept(&decline.offer_ids[0], &[], decline.filters);
+        } else if let Some(commit) = call.commit {
+            self.commit(*commit);
         } else if let Some(kill) = call.kill {
             self.kill(&kill.task_id.value);
         } else if let Some(resize) = call.resize {
@@ -512,6 +516,45 @@ impl<I> Master<I> {
         if offered.contains(&self.agents[agent].free) {
             let refusal_ms = (filters.unwrap().refuse_seconds() * 1000.0) as u64;
             self.agents[agent].refused_until_ms = self.now_ms + refusal_ms;
+        }
+    }
+
+    /// Launches all tasks or none. A success ends the offers of the tasks' agents.
+    fn commit(&mut self, commit: call::Commit) {
+        let mut cpus_left = self.cpu_limit.map_or(f64::INFINITY, |limit| limit - self.used_cpus());
+        let mut conflicts = Vec::new();
+        for part in &commit.agents {
+            let wanted = committed_resources(part);
+            cpus_left -= wanted.cpus().to_f64();
+
+            let reason = match self.find_agent(Some(&part.agent_id)).filter(|it| it.is_active()) {
+                None => conflict::Reason::AgentUnavailable,
+                Some(agent) if !agent.free.contains(&wanted) => {
+                    conflict::Reason::InsufficientResources
+                }
+                Some(_) if cpus_left < 0.0 => conflict::Reason::Quota,
+                Some(_) => continue,
+            };
+            conflicts.push(Conflict {
+                agent_id: part.agent_id.clone(),
+                reason: Some(reason as i32),
+                message: Some("simulated".to_owned()),
+                ..Conflict::default()
+            });
+        }
+
+        let is_placed = conflicts.is_empty();
+        self.send(Event::CommitResult(CommitResult { id: commit.id, conflicts }));
+        if !is_placed {
+            return;
+        }
+
+        for part in &commit.agents {
+            let agent = self.agents.iter().position(|agent| agent.id == part.agent_id).unwrap();
+            self.agents[agent].offer = None;
+            for operation in &part.operations {
+                self.apply(agent, operation);
+            }
         }
     }
 
@@ -666,6 +709,13 @@ impl<I> Master<I> {
         self.serial += 1;
         self.serial.to_string()
     }
+}
+
+/// Returns the resources that the tasks of a commit need on one agent.
+fn committed_resources(part: &call::commit::Agent) -> Resources {
+    let launches = part.operations.iter().map(|operation| operation.launch.as_ref().unwrap());
+    let tasks = launches.flat_map(|launch| &launch.task_infos);
+    tasks.map(|task| Resources::from_proto(&task.resources).unwrap()).sum()
 }
 
 /// Returns the persistence ids of the volumes among the resources.

@@ -144,6 +144,6 @@ fn translate(event: Event) -> Option<Input> {
         Event::Update(status) => Input::Update(status),
         Event::AgentConditions(event) => Input::AgentConditions(event),
         Event::OperationUpdate(status) => Input::OperationUpdate(status),
-        Event::AgentRemoved(_) => return None,
+        Event::AgentRemoved(_) | Event::CommitResult(_) => return None,
     })
 }
