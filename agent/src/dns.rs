@@ -133,6 +133,14 @@ impl DnsServer {
         self.dns.task_scopes()
     }
 
+    pub(crate) async fn look_up_peers(&self, name: &str) -> Option<Vec<Ipv4Addr>> {
+        self.dns.look_up_peers(name).await
+    }
+
+    pub(crate) fn forget_siblings(&self, name: &str) {
+        self.dns.forget_siblings(name);
+    }
+
     pub(crate) fn inherit(&self, name: &str) -> Option<(net::UdpSocket, net::TcpListener)> {
         let [udp, tcp] = self.sockets.take_inherited(name)?;
         Some((udp.into(), tcp.into()))

@@ -379,6 +379,7 @@ impl EventLoop {
             | ContainerEvent::Reported { .. }
             | ContainerEvent::ExitDelayed { .. }
             | ContainerEvent::Attached { .. }
+            | ContainerEvent::AwaitsPeers { .. }
             | ContainerEvent::Labelled { .. }
             | ContainerEvent::UpdateRefused { .. }
             | ContainerEvent::Updated { .. }

@@ -34,6 +34,9 @@ pub enum ContainerEvent {
     Pulled { container: ContainerId, image: Option<ResolvedImage> },
     /// The container's network namespace is ready. `networks` has its addresses and port mappings.
     Attached { container: ContainerId, networks: Vec<NetworkInfo> },
+    /// The launch waits for the addresses of the tasks behind the cluster name `name`. Those tasks
+    /// wait for this container's address, so the master must learn it now.
+    AwaitsPeers { container: ContainerId, name: String },
     /// Plugins have set labels for the container's tasks.
     Labelled { container: ContainerId, labels: BTreeMap<String, String> },
     /// The container's command has started. `pid` is the container's first process (its init). Pids
@@ -83,6 +86,7 @@ impl ContainerEvent {
             | Self::PauseEnded { container, .. }
             | Self::Reported { container, .. }
             | Self::Attached { container, .. }
+            | Self::AwaitsPeers { container, .. }
             | Self::Labelled { container, .. }
             | Self::UpdateRefused { container, .. }
             | Self::Started { container, .. }

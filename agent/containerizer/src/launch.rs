@@ -1,8 +1,9 @@
 //! The launch pipeline: from a [`ContainerSpec`] to a request to the launcher.
 //!
 //! 1. [`pull_images`](pull::pull_images) waits for the container's images, if it has any. Then the
-//!    container gets its network namespace, unless it uses the host's network, and the plugins'
-//!    [`hooks`] run. Volume plugins then mount its [`external_volumes`].
+//!    container gets its network namespace, unless it uses the host's network, and waits for its
+//!    peers, if it names any. The plugins' [`hooks`] run, and volume plugins mount its
+//!    [`external_volumes`].
 //! 2. [`prepare`](prepare::prepare) validates the task, lets the isolators plan, creates the
 //!    sandbox and fetches URIs.
 //! 3. [`isolate`](start::isolate) creates the cgroup and lets the isolators act. [`ProvisionJob`]
@@ -158,6 +159,13 @@ async fn validate_and_attach(
         shared
             .emit(ContainerEvent::Attached { container: spec.container_id.clone(), networks })
             .await;
+    }
+
+    if let Some((network, name)) = network.as_ref().zip(request.network.peers_name()) {
+        let container = spec.container_id.clone();
+        shared.emit(ContainerEvent::AwaitsPeers { container, name: name.to_owned() }).await;
+        let wait = Box::pin(shared.networks.wait_for_peers(&shared.config, spec, network, name));
+        unless_cancelled(cancellation, wait).await??;
     }
 
     let hooks = hooks::run(&shared.config.plugins, spec, &request);

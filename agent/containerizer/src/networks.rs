@@ -189,6 +189,36 @@ impl ContainerNetworks {
         Ok(Some(OwnNetwork::new(settings, attachment, namespace)))
     }
 
+    /// Waits for the addresses of the tasks behind the cluster name `name`. Fails if that wait
+    /// could never end. Cancel-safe.
+    pub(crate) async fn wait_for_peers(
+        &self,
+        config: &ContainerizerConfig,
+        spec: &ContainerSpec,
+        network: &OwnNetwork,
+        name: &str,
+    ) -> Result<(), LaunchError> {
+        let has_dns = config.networks.as_ref().is_some_and(|settings| settings.services.has_dns());
+        let obstacle = if spec.task().is_none() {
+            Some("only command tasks can wait; remove peers_name")
+        } else if network.uses_cni() {
+            Some("a CNI network hides the cluster network; rename that CNI network")
+        } else if !has_dns {
+            Some("the agent has no DNS server; restart the agent without --no-dns")
+        } else {
+            None
+        };
+        if let Some(obstacle) = obstacle {
+            let message = format!("could not wait for the tasks of '{name}': {obstacle}");
+            return Err(LaunchError { stage: LaunchStage::Network, message });
+        }
+
+        if let Some(networks) = self.0.get() {
+            networks.wait_for_peers(&network.attachment, &spec.role(), name).await;
+        }
+        Ok(())
+    }
+
     /// Opens the namespace of `parent` for a nested container. Returns `None` for the host's
     /// network.
     pub(crate) fn join(

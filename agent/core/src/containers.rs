@@ -99,6 +99,9 @@ impl Core {
             ContainerEvent::Attached { container, networks } => {
                 self.containers.set_networks(&container, networks);
             }
+            ContainerEvent::AwaitsPeers { container, name } => {
+                self.container_awaits_peers(now, &container, &name);
+            }
             ContainerEvent::Labelled { container, labels } => {
                 self.containers.set_plugin_labels(&container, labels);
             }

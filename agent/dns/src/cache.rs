@@ -48,6 +48,12 @@ pub(crate) enum Key {
 }
 
 impl Key {
+    /// Returns a cluster name without its first label.
+    fn cluster_domain(&self) -> Option<&str> {
+        let Key::Cluster(name) = self else { return None };
+        Some(name.split_once('.')?.1)
+    }
+
     fn request(&self) -> LookupRequest {
         match self.clone() {
             Key::Mesos { framework, name } => {
@@ -142,6 +148,22 @@ impl Cache {
         let patience = if self.contains(key) { STALE_AFTER } else { LOOKUP_TIMEOUT };
         timeout_at(lookup.started + patience, lookup.is_absent.changed()).await.ok();
         self.answers.get(key).or_else(|| lookup.is_absent.borrow().then(Arc::default))
+    }
+
+    /// Asks the master, and neither reads nor changes the cache.
+    pub(crate) async fn get_uncached(&self, key: &Key) -> Option<LookupResponse> {
+        timeout(LOOKUP_TIMEOUT, self.fetch(key)).await.ok()?
+    }
+
+    /// Drops the answers and the recent lookups of the cluster names directly below `domain`.
+    pub(crate) fn forget_below(&self, domain: &str) {
+        let answered = self.answers.iter().map(|(key, _)| key);
+        let keys = answered.chain(self.recent.iter().map(|(key, _)| key));
+        for key in Vec::from_iter(keys.filter(|key| key.cluster_domain() == Some(domain))) {
+            self.answers.invalidate(&*key);
+            self.recent.invalidate(&*key);
+        }
+        self.changed.notify_one();
     }
 
     fn start(self: &Arc<Self>, key: Key) -> Lookup {

@@ -1,7 +1,7 @@
 //! Serves DNS over UDP and TCP.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -78,6 +78,23 @@ impl Dns {
     /// master answers.
     pub fn import_name(&self, name: LookupRequest) {
         self.cache.import(name);
+    }
+
+    /// Asks the master for the addresses behind a cluster name. Returns `None` if no master
+    /// answers, or if the name lists a task that has no address yet.
+    pub async fn look_up_peers(&self, name: &str) -> Option<Vec<Ipv4Addr>> {
+        let response = self.cache.get_uncached(&Key::Cluster(name.to_owned())).await?;
+        let addresses = response.instances.iter().flat_map(|instance| &instance.addresses);
+        let addresses = addresses.filter_map(|address| address.parse().ok());
+        (!response.awaits_tasks).then(|| addresses.collect())
+    }
+
+    /// Drops the cached answers of the cluster names that differ from `name` at most in their first
+    /// label.
+    pub fn forget_siblings(&self, name: &str) {
+        if let Some((_, domain)) = name.split_once('.') {
+            self.cache.forget_below(domain);
+        }
     }
 
     /// Waits until the cache has changed since the previous call.

@@ -77,7 +77,9 @@ impl Directory for FakeMaster {
         };
         let instances = (1..=count).map(instance).collect();
         Box::pin(async move {
-            Some(LookupResponse { instances, incomplete: request.name == "unreported" })
+            let incomplete = request.name == "unreported";
+            let awaits_tasks = request.cluster_name.starts_with("db-starting");
+            Some(LookupResponse { instances, incomplete, awaits_tasks })
         })
     }
 }

@@ -13,6 +13,7 @@ use mezzo_store::Store;
 use parking_lot::Mutex;
 use socket2::Socket;
 use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 use tracing::Instrument;
 
@@ -31,6 +32,12 @@ use crate::{
 /// Number of retries of a failed DEL. The pauses double from one second, and add up to more than an
 /// hour. A plugin that rejects its configuration never succeeds.
 const DEL_RETRIES: u32 = 12;
+
+/// Minimum time between two lookups of a container's peers, whose addresses arrive in bursts.
+const PEERS_PAUSE_MIN: Duration = Duration::from_millis(10);
+/// Maximum time between those lookups. No event tells of a peer that ends without an address, or of
+/// the addresses of a role that no filter allows.
+const PEERS_PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// The network namespaces of one agent. Dropping the last clone stops the [`Services`], but not the
 /// containers' traffic.
@@ -124,6 +131,27 @@ impl Networks {
             Ok((container.attachment.get_or_init(|| attachment).clone(), namespace.into()))
         };
         join(tokio::spawn(work.in_current_span())).await
+    }
+
+    /// Waits until the cluster name `name` leads to the container's address and to those of all
+    /// other live tasks that it lists, and until the filters know these addresses of `role`. The
+    /// names beside `name` then resolve to these tasks, and not to their predecessors. Cancel-safe.
+    pub async fn wait_for_peers(&self, attachment: &Attachment, role: &str, name: &str) {
+        let Shared { cluster, services, .. } = &*self.0;
+        let mut role_updates = cluster.role_updates.subscribe();
+
+        loop {
+            // A name without the own address may still list the predecessors.
+            if let Some(peers) = services.look_up_peers(name).await
+                && attachment.addresses_v4().any(|own| peers.contains(&own))
+                && !cluster.lacks_addresses(role, peers).await
+            {
+                return services.forget_dns_siblings(name);
+            }
+
+            sleep(PEERS_PAUSE_MIN).await;
+            timeout(PEERS_PAUSE_MAX, role_updates.changed()).await.ok();
+        }
     }
 
     /// Returns the result of [`attach`](Self::attach), also after a restart.

@@ -62,6 +62,15 @@ pub trait Services: Send + Sync {
     /// Forgets a container of the cluster network, before its address is free.
     fn remove_dns_client(&self, _attachment: &Attachment) {}
 
+    /// Returns the addresses behind a cluster name, if the master knows an address for each live
+    /// task that the name lists.
+    fn look_up_peers<'a>(&'a self, _name: &'a str) -> BoxFuture<'a, Option<Vec<Ipv4Addr>>> {
+        Box::pin(async { None })
+    }
+
+    /// Drops the cached answers of the names that differ from `name` at most in their first label.
+    fn forget_dns_siblings(&self, _name: &str) {}
+
     /// Serves the API inside the namespace of container `id`. The peers have loopback addresses,
     /// but must not be trusted like processes of the host.
     fn serve_api(

@@ -6,7 +6,7 @@
 //!
 //! A v0 executor has no token, and can act only for the container that owns the namespace.
 
-use std::net;
+use std::net::{self, Ipv4Addr};
 
 use futures::future::BoxFuture;
 use mezzo_agent_containerizer::NamespaceKey;
@@ -94,6 +94,16 @@ impl Services for NamespaceServices {
         let Some(dns) = &self.dns else { return };
         for address in attachment.addresses_v4() {
             dns.task_scopes().remove(address.into());
+        }
+    }
+
+    fn look_up_peers<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Option<Vec<Ipv4Addr>>> {
+        Box::pin(async move { self.dns.as_ref()?.look_up_peers(name).await })
+    }
+
+    fn forget_dns_siblings(&self, name: &str) {
+        if let Some(dns) = &self.dns {
+            dns.forget_siblings(name);
         }
     }
 

@@ -10,6 +10,7 @@ use mezzo_proto::internal::v1::{Backend, Instance, PortBackends, StableAddress};
 use mezzo_types::{SEGMENT_NAMES_MAX, STABLE_BACKENDS_MAX, STABLE_PORTS_MAX, segment_name_key};
 
 use crate::claims::Claim;
+use crate::cluster::TaskKey;
 use crate::endpoints::{Endpoint, Endpoints};
 
 /// The port of the entry for all other ports, and of the backends that keep the client's port.
@@ -91,14 +92,20 @@ fn names(name: &str, claims: &[&Claim]) -> Vec<String> {
     names
 }
 
+/// Returns the tasks that a lookup examines.
+pub(crate) fn listed_tasks<'a>(
+    claims: impl Iterator<Item = &'a Claim>,
+) -> impl Iterator<Item = TaskKey> {
+    claims.take(CANDIDATES_MAX).flat_map(Claim::tasks).take(CANDIDATES_MAX)
+}
+
 /// Returns the addresses of the running tasks.
 pub(crate) fn instances<'a>(
     claims: impl Iterator<Item = &'a Claim>,
     endpoints: &Endpoints,
 ) -> Vec<Instance> {
-    let tasks = claims.take(CANDIDATES_MAX).flat_map(Claim::tasks).take(CANDIDATES_MAX);
     let mut targets = Targets::default();
-    for endpoint in tasks.filter_map(|task| endpoints.get(&task)) {
+    for endpoint in listed_tasks(claims).filter_map(|task| endpoints.get(&task)) {
         targets.insert(endpoint, ANY_PORT);
     }
 

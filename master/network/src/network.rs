@@ -14,7 +14,7 @@ use mezzo_proto::storage::v1::command::Command;
 use mezzo_proto::v1::master::{
     GetNetworkRequest, GetNetworkResponse, NetworkMachine, NetworkSettings, UpdateNetworkRequest,
 };
-use mezzo_types::AgentId;
+use mezzo_types::{AgentId, is_terminal};
 
 use crate::cluster::TaskKey;
 use crate::error::SubnetProblem;
@@ -265,6 +265,15 @@ impl Network {
 
         let Some(Tables { claims, endpoints, .. }) = &self.tables else { return Vec::new() };
         backends::instances(claims.named(&request.cluster_name), endpoints)
+    }
+
+    /// Returns whether a cluster name lists a task that has not ended, but has no endpoint.
+    pub fn awaits_tasks(&self, cluster: &dyn Cluster, name: &str) -> bool {
+        let Some(Tables { claims, endpoints, .. }) = &self.tables else { return false };
+        backends::listed_tasks(claims.named(name)).any(|key| {
+            endpoints.get(&key).is_none()
+                && cluster.task(&key.0, &key.1).is_some_and(|task| !is_terminal(task.state))
+        })
     }
 
     /// Returns whether `address` belongs to a task on the cluster network, and `agent` has no

@@ -94,6 +94,6 @@ impl Names for Api {
             ports: vec![Port { number: master.port().into(), ..Port::default() }],
             ..Instance::default()
         });
-        Ok(Response::new(LookupResponse { instances: instances.collect(), incomplete: false }))
+        Ok(Response::new(LookupResponse { instances: instances.collect(), ..Default::default() }))
     }
 }

@@ -88,8 +88,9 @@ impl<L: Log> Leader<L> {
         // The addresses behind cluster names are replicated.
         let incomplete = request.cluster_name.is_empty() && self.core.awaits_task_reports();
         let FrameworkState { state, network, .. } = &self.frameworks;
+        let awaits_tasks = network.awaits_tasks(&self.core, &request.cluster_name);
         let instances = network.lookup(state, &self.core, request);
-        LookupResponse { instances, incomplete }
+        LookupResponse { instances, incomplete, awaits_tasks }
     }
 
     /// Returns whether a SUBSCRIBE may reach the core. If it names a lease that has ended, ends its

@@ -1,4 +1,4 @@
-//! Handles the progress and the completion of a container's image pull.
+//! Handles the waits of a launch: for an image pull, and for the task's peers.
 
 use mezzo_proto::v1;
 use mezzo_proto::v1::TaskState;
@@ -38,10 +38,23 @@ impl Core {
     /// Reports the progress of an image pull as a status update. Skips the report while an earlier
     /// update is unacknowledged, so that reports cannot pile up.
     fn report_progress(&mut self, now: Now, key: &TaskKey, progress: &str) {
-        let is_waiting = self.tasks.get(key).is_some_and(|task| !task.is_being_killed());
-        if is_waiting && self.updates.pending(key).next().is_none() {
+        if self.updates.pending(key).next().is_none() {
+            self.report_wait(now, key, progress.to_owned());
+        }
+    }
+
+    /// Reports the wait even behind an unacknowledged update, because the status carries the
+    /// address that the peers wait for.
+    pub(super) fn container_awaits_peers(&mut self, now: Now, id: &ContainerId, name: &str) {
+        if let Some(ContainerOwner::Task(key)) = self.live_owner(id) {
+            self.report_wait(now, &key, format!("waiting for the other tasks of {name}"));
+        }
+    }
+
+    fn report_wait(&mut self, now: Now, key: &TaskKey, message: String) {
+        if self.tasks.get(key).is_some_and(|task| !task.is_being_killed()) {
             let status = self.status(now, key, TaskState::TaskStarting, Source::Executor);
-            let status = v1::TaskStatus { message: Some(progress.to_owned()), ..status };
+            let status = v1::TaskStatus { message: Some(message), ..status };
             self.report(now, key, status, Vec::new());
         }
     }

@@ -42,6 +42,24 @@ fn progress_reports_do_not_pile_up() {
 }
 
 #[test]
+fn wait_for_peers_reports_the_address_even_behind_a_progress_report() {
+    let mut world = World::registered();
+    let container = world.launched("t");
+    let networks = vec![v1::NetworkInfo { name: Some("cluster".into()), ..Default::default() }];
+    world.pulling(&container, "1 MB");
+
+    let attached =
+        ContainerEvent::Attached { container: container.clone(), networks: networks.clone() };
+    world.handle(Input::Container(attached));
+    world.handle(Input::Container(ContainerEvent::AwaitsPeers { container, name: "all".into() }));
+    world.acknowledge("t");
+
+    let latest = world.latest("t");
+    assert_eq!(latest.state(), v1::TaskState::TaskStarting);
+    assert_eq!(latest.container_status.unwrap().network_infos, networks);
+}
+
+#[test]
 fn statuses_name_the_image_after_a_restart() {
     let mut world = World::registered();
     let container = world.launched("t");

@@ -110,3 +110,28 @@ fn alias_hides_addresses_of_outside_name_and_internal_task_gets_no_outside_answe
     assert_eq!(subject("example.com.", A, false), Subject::Foreign);
     assert_eq!(subject("example.com.", TXT, true), Subject::Error(NXDomain));
 }
+
+#[tokio::test]
+async fn peers_are_unknown_while_a_listed_task_lacks_an_address() {
+    let dns = Dns::new(Arc::new(FakeMaster::default()), Vec::new());
+
+    assert_eq!(dns.look_up_peers("db-starting.shop.mezzo.internal").await, None);
+    assert_eq!(dns.look_up_peers(DB).await, Some(vec![Ipv4Addr::new(10, 0, 0, 1)]));
+}
+
+#[tokio::test]
+async fn forgetting_a_domain_repeats_only_the_lookups_of_its_names() {
+    let master = Arc::new(FakeMaster::default());
+    let cache = Cache::new(master.clone());
+    let [known, absent, other] = ["db-0.db.shop", "new-0.db.shop", "db-0.db.bank"]
+        .map(|name| Key::Cluster(format!("{name}.mezzo.internal")));
+    for key in [&known, &absent, &other] {
+        cache.get(key, || true).await.unwrap();
+    }
+
+    cache.forget_below(DB);
+
+    assert!(!cache.contains(&known) && cache.contains(&other));
+    cache.get(&absent, || true).await.unwrap();
+    assert_eq!(master.lookups.load(Ordering::Relaxed), 4);
+}

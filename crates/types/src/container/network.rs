@@ -7,7 +7,7 @@ use mezzo_proto::v1::container_info::DockerInfo;
 use mezzo_proto::v1::container_info::docker_info::Network;
 
 use super::{AllowFrom, ContainerError, PortMapping, Segments};
-use crate::{LINKS_MAX, Ranges, is_link};
+use crate::{LINKS_MAX, Ranges, cluster_name_zone, is_link};
 
 /// Name of the built-in bridge. Its addresses are valid on one agent only.
 pub const BRIDGE_NETWORK: &str = "bridge";
@@ -68,6 +68,8 @@ pub struct NetworkRequest {
     pub search_domains: Vec<String>,
     /// The names that only this container resolves, with their targets.
     pub links: BTreeMap<String, String>,
+    /// The cluster name of the tasks whose addresses the command waits for.
+    pub peers_name: Option<String>,
 }
 
 impl NetworkMode {
@@ -82,6 +84,11 @@ impl NetworkMode {
     /// Returns whether the container asks for the cluster network.
     pub fn joins_cluster(&self) -> bool {
         self.networks().iter().any(|network| is_cluster_network(&network.name))
+    }
+
+    /// Returns the cluster name of the tasks whose addresses the command waits for.
+    pub fn peers_name(&self) -> Option<&str> {
+        self.networks().iter().find_map(|network| network.peers_name.as_deref())
     }
 
     /// Checks the port mappings against the container's `ports` resource.
@@ -246,6 +253,7 @@ impl NetworkRequest {
             segments: Segments::parse(info)?,
             search_domains: parse_search_domains(&info.search_domains)?,
             links: parse_links(&info.links)?,
+            peers_name: parse_peers_name(info)?,
             ..NetworkRequest::named(info.name())?
         })
     }
@@ -303,6 +311,15 @@ fn parse_links(entries: &[String]) -> Result<BTreeMap<String, String>, Container
         }
     };
     entries.iter().map(parse).collect()
+}
+
+fn parse_peers_name(info: &v1::NetworkInfo) -> Result<Option<String>, ContainerError> {
+    let Some(name) = &info.peers_name else { return Ok(None) };
+    if !is_cluster_network(info.name()) || cluster_name_zone(name).is_none() {
+        let rule = "it needs the network 'cluster', and must be a name on that network";
+        return Err(ContainerError::with_value("peers_name", name, rule));
+    }
+    Ok(Some(name.clone()))
 }
 
 fn is_plain_name(name: &str) -> bool {

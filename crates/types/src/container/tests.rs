@@ -275,6 +275,15 @@ fn refuses_segments_that_would_not_apply() {
 }
 
 #[test]
+fn peers_need_the_cluster_network_and_a_name_on_it() {
+    for (network, name) in [("bridge", "instances.db.mezzo.internal"), ("cluster", "example.org")] {
+        let mut info = on_networks(&[network], &[]);
+        info.network_infos[0].peers_name = Some(name.to_owned());
+        assert_refused(&info, "peers_name");
+    }
+}
+
+#[test]
 fn search_domain_cannot_add_lines_to_resolv_conf() {
     let mut info = on_networks(&["cluster"], &[]);
     info.network_infos[0].search_domains = vec!["shop\nnameserver".to_owned()];

@@ -34,6 +34,8 @@ pub struct ClusterNetwork {
     prober: ProberChannels,
     /// `None` until the first assignment has been applied.
     is_granted: watch::Sender<Option<bool>>,
+    /// Signals that the filters have received addresses of roles.
+    pub(crate) role_updates: watch::Sender<()>,
 }
 
 impl ClusterNetwork {
@@ -43,6 +45,7 @@ impl ClusterNetwork {
             report: watch::Sender::default(),
             prober: ProberChannels::default(),
             is_granted: watch::Sender::default(),
+            role_updates: watch::Sender::default(),
         }
     }
 
@@ -100,6 +103,10 @@ impl ClusterNetwork {
     /// Changes the addresses that filters allow. Ignores roles that are not in
     /// [`ClusterReport::roles`].
     pub async fn update_roles(&self, updates: Vec<RoleUpdate>) {
+        if updates.is_empty() {
+            return;
+        }
+
         let bridge = self.bridge.clone();
         unblock(move || {
             for update in &updates {
@@ -107,6 +114,18 @@ impl ClusterNetwork {
             }
         })
         .await;
+        self.role_updates.send_replace(());
+    }
+
+    /// Returns whether a filter that allows `role` still lacks any of these addresses of the role.
+    pub(crate) async fn lacks_addresses(&self, role: &str, addresses: Vec<Ipv4Addr>) -> bool {
+        let bridge = self.bridge.clone();
+        let role = role.to_owned();
+        unblock(move || {
+            let state = bridge.state.lock();
+            state.cluster.as_ref().is_some_and(|cluster| cluster.roles.lacks(&role, &addresses))
+        })
+        .await
     }
 
     /// Returns the results of this agent's probes of other machines. They need no master.

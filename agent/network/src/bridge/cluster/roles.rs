@@ -71,6 +71,12 @@ impl Roles {
         self.0.lock().get(role).into_iter().flatten().copied().collect()
     }
 
+    /// Returns whether `role` is followed, and lacks any of the addresses.
+    pub(super) fn lacks(&self, role: &str, addresses: &[Ipv4Addr]) -> bool {
+        let roles = self.0.lock();
+        roles.get(role).is_some_and(|known| !addresses.iter().all(|it| known.contains(it)))
+    }
+
     /// Returns the shortest input for [`replay`](Self::replay).
     pub(super) fn snapshot(&self) -> Vec<RoleUpdate> {
         let updates = self.followed().into_iter().map(|role| {
