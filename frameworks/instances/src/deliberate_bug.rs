@@ -28,6 +28,12 @@ pub enum Bug {
     KeepsOrphanedImages,
     /// Lets an app name the built image of another role.
     IgnoresRoleOfImage,
+    /// Lets the other tasks of a gang run on after one task has failed.
+    SparesRanks,
+    /// Starts the next attempt of a gang while the tasks of the previous attempt still stop.
+    OverlapsAttempts,
+    /// Keeps the reservations of a gang that no longer needs them.
+    KeepsGangReservations,
 }
 
 #[cfg(feature = "deliberate-bugs")]
