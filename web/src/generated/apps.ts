@@ -375,6 +375,11 @@ export type FileOwner = {
   gid: number;
 };
 
+export type Gang = {
+  size: number;
+  untilFirst?: boolean;
+};
+
 export type GiveUp = "stop";
 
 export type HealthCheck = {
@@ -468,6 +473,7 @@ export type Job = {
   schedule?: Schedule;
   runOnDeploy?: boolean;
   oneOff?: OneOff;
+  gang?: Gang;
 };
 
 export type KillSelection = "YOUNGEST_FIRST" | "OLDEST_FIRST";
@@ -534,7 +540,7 @@ export type OperationKind = "check" | "inspect" | "forget" | "backup" | "restore
 
 export type Outcome = "running" | "succeeded" | "returned" | "partly returned" | "failed" | "replaced";
 
-export type Overlap = "forbid" | "allow" | "replace";
+export type Overlap = "forbid" | "allow" | "replace" | "queue";
 
 export type Parameter = {
   key: string;
@@ -785,6 +791,7 @@ export type Run = {
   endedAt: Timestamp | null;
   succeeded: number;
   failed: number;
+  attempt?: number;
 };
 
 export type RunState = "active" | "succeeded" | "failed" | "stopped";

@@ -74,7 +74,7 @@ impl JobFlags {
                 overlap: self.overlap,
                 suspended: (self.suspend || self.resume).then_some(self.suspend),
             },
-            run_on_deploy: None,
+            ..JobFields::default()
         };
         if draft.is_new() || job != JobFields::default() {
             draft.changes.mezzo.job = Some(job);

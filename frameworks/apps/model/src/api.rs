@@ -798,10 +798,18 @@ pub struct Run {
     pub state: RunState,
     pub started_at: Timestamp,
     pub ended_at: Option<Timestamp>,
-    /// Number of tasks that have succeeded.
+    /// Number of tasks that have succeeded. A gang counts only its latest attempt.
     pub succeeded: u32,
-    /// Number of tasks that have failed.
+    /// Number of tasks that have failed, or of a gang's attempts that have failed.
     pub failed: u32,
+    /// Number of a gang's latest attempt, from 1. It is 0 before the first attempt.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    #[cfg_attr(test, ts(as = "Option<_>", optional))]
+    pub attempt: u32,
+}
+
+fn is_zero(number: &u32) -> bool {
+    *number == 0
 }
 
 /// The state of a [`Run`].

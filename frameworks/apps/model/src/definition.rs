@@ -13,7 +13,8 @@ use serde::{Serialize, Serializer};
 use serde_json::Value;
 
 pub use self::extensions::{
-    AutoscaleFields, BackupFields, ExtensionFields, JobFields, ScheduleFields, TargetFields,
+    AutoscaleFields, BackupFields, ExtensionFields, GangFields, JobFields, ScheduleFields,
+    TargetFields,
 };
 pub use self::patch::{Patch, apply_merge_patch};
 use crate::{

@@ -3,7 +3,7 @@
 use mezzo_toolkit::next_cron_time;
 use serde::{Deserialize, Serialize};
 
-use crate::{OneOff, Seconds, Timestamp};
+use crate::{Gang, OneOff, Seconds, Timestamp};
 
 /// The key `mezzo.job`. A run starts on request or by the schedule. A job without a schedule also
 /// runs when it is created.
@@ -15,7 +15,8 @@ pub struct Job {
     pub completions: u32,
     /// Maximum number of simultaneous tasks of a run.
     pub parallelism: u32,
-    /// Number of failed tasks that a run replaces. The next failure fails the run.
+    /// Number of failed tasks that a run replaces, or of failed attempts that a gang repeats. The
+    /// next failure fails the run.
     pub retries: u32,
     /// Maximum run time of each task, enforced by the agent.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -29,6 +30,18 @@ pub struct Job {
     pub run_on_deploy: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub one_off: Option<OneOff>,
+    /// Makes the tasks start and end together. `completions` and `parallelism` are then the gang's
+    /// size.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub gang: Option<Gang>,
+}
+
+impl Job {
+    /// Returns whether a run waits until the earlier runs have ended.
+    pub fn queues_runs(&self) -> bool {
+        let overlap = self.schedule.as_ref().map(|schedule| schedule.overlap);
+        self.gang.is_some() || overlap == Some(Overlap::Queue)
+    }
 }
 
 impl Default for Job {
@@ -41,6 +54,7 @@ impl Default for Job {
             schedule: None,
             run_on_deploy: false,
             one_off: None,
+            gang: None,
         }
     }
 }
@@ -92,6 +106,8 @@ pub enum Overlap {
     Allow,
     /// Stop the earlier run.
     Replace,
+    /// Start the new run when the earlier runs have ended. This is the default of a gang.
+    Queue,
 }
 
 #[cfg(test)]

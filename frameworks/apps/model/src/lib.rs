@@ -32,6 +32,7 @@ mod extensions;
 mod external_volume;
 mod file;
 mod free_text;
+mod gang;
 mod haproxy;
 mod host_name;
 mod image_volumes;
@@ -79,7 +80,8 @@ pub use container::{
 };
 pub use definition::{
     AppDefinition, AutoscaleFields, BackupFields, ContainerFields, DockerFields, ExtensionFields,
-    JobFields, LimitFields, Patch, ScheduleFields, TargetFields, UpgradeFields, apply_merge_patch,
+    GangFields, JobFields, LimitFields, Patch, ScheduleFields, TargetFields, UpgradeFields,
+    apply_merge_patch,
 };
 pub use deployment::{
     CurrentAction, DeploymentAction, DeploymentPlan, DeploymentStep, ReadinessResult,
@@ -88,6 +90,7 @@ pub use docker_check::DockerCheck;
 pub use extensions::{Extensions, GiveUp, Instances, OnFailure, PreStop, Promote, RestartPolicy};
 pub use external_volume::{PluginVolume, VolumeAccess};
 pub use file::{ConfigFile, FileMode, FileModeError, FileOwner};
+pub use gang::{GANG_SIZE_MAX, Gang, GangLaunch};
 pub use haproxy::{IgnoredLabel, LabelRoutes};
 pub use host_name::is_host_name;
 pub use image_volumes::{DeclaredImage, ImageVolumes};

@@ -7,6 +7,8 @@
 //! second. The peers of a release gain no access to each other, and a peering ends with the
 //! release's tasks.
 
+use std::borrow::Cow;
+
 use mezzo_proto::v1;
 use mezzo_types::SEGMENT_BYTES_MAX;
 
@@ -44,10 +46,22 @@ impl App {
         self.has_segments() && other.has_segments() && !self.shares_segment_with(other)
     }
 
+    /// Returns `mezzo.allowFrom`. Without that setting, a gang admits only its role, because the
+    /// ports of training frameworks accept commands without authentication.
+    pub(crate) fn allowed_clients(&self) -> Option<Cow<'_, AllowFrom>> {
+        match &self.mezzo.allow_from {
+            Some(clients) => Some(Cow::Borrowed(clients)),
+            None if self.gang().is_some() && !self.has_segments() => {
+                Some(Cow::Owned(AllowFrom::Roles([self.role.clone()].into())))
+            }
+            None => None,
+        }
+    }
+
     /// Returns whether the tasks of `client` may connect to this app on the cluster network.
     /// `isolate_roles` is the cluster's default policy.
     pub fn admits(&self, client: &App, isolate_roles: bool) -> bool {
-        let has_allowed_role = match &self.mezzo.allow_from {
+        let has_allowed_role = match self.allowed_clients().as_deref() {
             Some(AllowFrom::All) => return true,
             Some(AllowFrom::Roles(roles)) => roles.contains(&client.role),
             None if self.has_segments() => false,

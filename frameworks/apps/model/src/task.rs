@@ -15,7 +15,7 @@ use mezzo_proto::v1;
 
 pub(crate) use self::container::{image, mounted_image};
 use crate::demand::scalar;
-use crate::{App, Labels, Port};
+use crate::{App, GangLaunch, Labels, Port};
 
 /// Key of the label with which the task of a job names its run.
 pub const RUN_LABEL: &str = "mezzo.run";
@@ -39,6 +39,8 @@ pub struct Launch {
     pub index: u32,
     /// Number of the run, if the app is a job.
     pub run: Option<u64>,
+    /// The attempt, if the app is a gang. `index` is then the rank.
+    pub gang: Option<GangLaunch>,
     /// `enforceRole` of the app's top-level group.
     pub enforce_role: bool,
     /// The domain of short names on the cluster network.

@@ -6,6 +6,7 @@ mod checks;
 mod container;
 mod extensions;
 mod files;
+mod gang;
 mod mounts;
 mod network;
 mod pod;
@@ -48,6 +49,7 @@ impl App {
             checks::validate,
             routes::validate,
             extensions::validate,
+            gang::validate,
             autoscale::validate,
             mounts::validate,
             files::contents,
@@ -71,6 +73,7 @@ impl App {
         let mut errors = Invalid::default();
         let rule = "cannot be added or removed; remove the app with its tasks and volumes, and create it again";
         errors.require(self.mezzo.job.is_some() == old.mezzo.job.is_some(), "/mezzo/job", rule);
+        errors.require(self.gang().is_some() == old.gang().is_some(), "/mezzo/job/gang", rule);
         errors.require(self.mezzo.instances == old.mezzo.instances, "/mezzo/instances", rule);
         errors.require(self.is_pod() == old.is_pod(), "/containers", rule);
 

@@ -599,6 +599,7 @@ impl Workload {
             host_ports: allocation.ports.clone(),
             index,
             run,
+            gang: None,
             enforce_role: attempt.enforce_role,
         };
 

@@ -121,8 +121,15 @@ impl Runs {
             return false;
         }
         let number = self.runs.last().map_or(1, |run| run.number + 1);
-        let state = RunState::Active;
-        self.runs.push(Run { number, state, started_at, ended_at: None, succeeded: 0, failed: 0 });
+        self.runs.push(Run {
+            number,
+            state: RunState::Active,
+            started_at,
+            ended_at: None,
+            succeeded: 0,
+            failed: 0,
+            attempt: 0,
+        });
         self.launched.insert(number, 0);
         true
     }

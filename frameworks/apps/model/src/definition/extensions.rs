@@ -142,6 +142,18 @@ pub struct JobFields {
     pub schedule: ScheduleFields,
     #[serde(skip_serializing_if = "is_default")]
     pub run_on_deploy: Option<bool>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub gang: GangFields,
+}
+
+/// The fields of a [`Gang`](crate::Gang) that a request sets.
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct GangFields {
+    #[serde(skip_serializing_if = "is_default")]
+    pub size: Option<u32>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub until_first: Option<bool>,
 }
 
 /// The fields of a [`Schedule`](crate::Schedule) that a request sets.

@@ -6,8 +6,9 @@ use mezzo_types::CLUSTER_NETWORK;
 use serde_json::Value;
 
 use crate::{
-    App, Container, Engine, HealthCheck, HealthProtocol, Network, NetworkMode, PortDefinition,
-    PortMapping, Protocol, Residency, Settings, UnreachableStrategy, UpgradeStrategy,
+    App, Container, Engine, HealthCheck, HealthProtocol, Network, NetworkMode, Overlap,
+    PortDefinition, PortMapping, Protocol, Residency, Settings, UnreachableStrategy,
+    UpgradeStrategy,
 };
 
 /// Completes `app`, which was read from `request` and replaces `old`.
@@ -37,6 +38,7 @@ pub(super) fn fill_in(app: &mut App, request: &Value, old: Option<&App>, setting
     }
     app.user.take_if(|user| user.is_empty());
 
+    gang(app, request, old);
     networks(app, settings);
     if app.is_pod() {
         pod(app, request);
@@ -98,6 +100,32 @@ fn image_volumes(app: &mut App, old: Option<&App>) {
         && app.mezzo.image_volumes == old.mezzo.image_volumes;
     if !has_same_places {
         app.mezzo.volumes.retain(|mount| !mount.from_image);
+    }
+}
+
+/// Derives a gang's numbers of tasks, queues its runs, and chooses the cluster network.
+fn gang(app: &mut App, request: &Value, old: Option<&App>) {
+    let Some(job) = &mut app.mezzo.job else { return };
+    let Some(gang) = job.gang else { return };
+
+    // Any other number is the user's, and is refused.
+    let former_size = old.and_then(App::gang).map(|former| former.size);
+    for count in [&mut job.completions, &mut job.parallelism] {
+        if *count == 1 || Some(*count) == former_size {
+            *count = gang.size;
+        }
+    }
+
+    let requested = &request["mezzo"]["job"]["schedule"];
+    if let Some(schedule) = &mut job.schedule
+        && requested.is_object()
+        && requested["overlap"].is_null()
+    {
+        schedule.overlap = Overlap::Queue;
+    }
+
+    if app.networks.is_empty() {
+        app.networks.push(Network::named(CLUSTER_NETWORK));
     }
 }
 

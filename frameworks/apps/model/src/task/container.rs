@@ -169,7 +169,7 @@ fn network(app: &App, network: &Network, launch: &Launch, ports: &[Port<'_>]) ->
         ..v1::NetworkInfo::default()
     };
     if network.is_cluster() {
-        info.allow_from = app.mezzo.allow_from.as_ref().map(allow_from);
+        info.allow_from = app.allowed_clients().as_deref().map(allow_from);
         app.add_segments(&launch.peerings, &mut info);
         info.search_domains.extend(launch.search_domain.clone());
         info.links

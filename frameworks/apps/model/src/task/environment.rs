@@ -55,10 +55,12 @@ fn of_instance(app: &App, launch: &Launch) -> Variables {
 
     let image = app.image().map(|image| ("MARATHON_APP_DOCKER_IMAGE", image.to_owned()));
     let run = launch.run.map(|run| ("MEZZO_JOB_RUN", run.to_string()));
+    let gang = launch.gang.iter().flat_map(|gang| gang.variables(launch.index, app.gpus));
     always
         .into_iter()
         .chain(image)
         .chain(run)
+        .chain(gang)
         .map(|(name, value)| (name.to_owned(), value))
         .collect()
 }

@@ -76,8 +76,10 @@ fn conflicts(app: &App, errors: &mut Invalid) {
 }
 
 fn job(job: &Job, errors: &mut Invalid) {
-    in_range(errors, "/completions", job.completions, 1.0..=INSTANCES_MAX);
-    in_range(errors, "/parallelism", job.parallelism, 1.0..=INSTANCES_MAX);
+    if job.gang.is_none() {
+        in_range(errors, "/completions", job.completions, 1.0..=INSTANCES_MAX);
+        in_range(errors, "/parallelism", job.parallelism, 1.0..=INSTANCES_MAX);
+    }
 
     if let Some(Schedule { cron, time_zone, suspended, .. }) = &job.schedule {
         errors.within("/schedule", |errors| schedule(cron, time_zone, *suspended, errors));

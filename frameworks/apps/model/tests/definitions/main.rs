@@ -6,6 +6,7 @@
 
 mod files;
 mod free_text;
+mod gangs;
 mod groups;
 mod imports;
 mod mounts;
