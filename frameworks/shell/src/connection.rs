@@ -1,12 +1,14 @@
 //! The scheduler's subscription to the master.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use futures::FutureExt;
 use futures::future::BoxFuture;
 use mezzo_sdk::state::Lease;
 use mezzo_sdk::v1::scheduler::Call;
 use mezzo_sdk::{Acknowledgement, CallError, Calls, ConnectError, Event, Events, Scheduler, v1};
+use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
@@ -37,6 +39,9 @@ const ROLES_PAUSE: Duration = Duration::from_secs(2);
 /// `--allocation-interval`.
 const OFFERS_WAIT: Duration = Duration::from_millis(10);
 
+/// The master's answer to a call that was sent.
+type Answer = BoxFuture<'static, Result<(), CallError>>;
+
 #[derive(Debug, PartialEq)]
 pub(crate) enum Outgoing {
     Call(Call),
@@ -56,6 +61,8 @@ pub struct Connection {
     pub(crate) offer_requests: OfferRequests,
     /// Calls of the current round.
     outbox: Vec<Outgoing>,
+    /// The recipients of the answers to the commits in `outbox`, by the commit's id.
+    commit_watchers: BTreeMap<String, oneshot::Sender<Answer>>,
     delayed_kills: JoinSet<()>,
     /// `Some` in a read-only term.
     pub(crate) filter: Option<CallFilter>,
@@ -100,6 +107,7 @@ impl Connection {
             postponed: None,
             offer_requests: OfferRequests::default(),
             outbox: Vec::new(),
+            commit_watchers: BTreeMap::new(),
             delayed_kills: JoinSet::new(),
             filter: is_read_only.then(CallFilter::default),
         })
@@ -111,6 +119,19 @@ impl Connection {
 
     pub fn push_call(&mut self, call: Call) {
         self.outbox.push(Outgoing::Call(call));
+    }
+
+    /// Returns the reason why the master refuses a COMMIT of this round for good. No event reports
+    /// that. The result is `None` for any other outcome.
+    pub fn watch_commit(&mut self, id: String) -> impl Future<Output = Option<String>> + use<> {
+        let (watcher, sent) = oneshot::channel();
+        self.commit_watchers.insert(id, watcher);
+        async move {
+            match sent.await.ok()?.await {
+                Err(CallError::Refused { code: 400 | 403 | 413, message, .. }) => Some(message),
+                _ => None,
+            }
+        }
     }
 
     /// Sends `calls` at once, and waits briefly for the next event, which usually has the offers.
@@ -157,6 +178,7 @@ impl Connection {
         for outgoing in std::mem::take(&mut self.outbox) {
             self.send_outgoing(outgoing).await;
         }
+        self.commit_watchers.clear();
     }
 
     /// Sends `call` ahead of the calls of the round.
@@ -193,6 +215,10 @@ impl Connection {
         }
         if call.revive.is_some() {
             self.send_offer_request(call).await;
+        } else if let Some(commit) = &call.commit
+            && let Some(watcher) = self.commit_watchers.remove(&commit.id)
+        {
+            let _ = watcher.send(self.calls.pipeline(call).await.boxed());
         } else {
             self.calls.queue(call).await;
         }

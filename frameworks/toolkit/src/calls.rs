@@ -1,5 +1,6 @@
 //! Calls to the master, without the framework id.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use mezzo_proto::v1;
@@ -22,6 +23,19 @@ pub fn answer(id: v1::OfferId, operations: Vec<v1::offer::Operation>, refuse: Du
         };
     }
     Call { accept: Some(call::Accept { offer_ids, operations, filters }), ..of_type(Type::Accept) }
+}
+
+/// Returns COMMIT, which places the launches on all agents or on none.
+pub fn commit(
+    id: String,
+    role: String,
+    launches: BTreeMap<AgentId, Vec<v1::offer::Operation>>,
+) -> Call {
+    let agents = launches
+        .into_iter()
+        .map(|(agent, operations)| call::commit::Agent { agent_id: agent.to_proto(), operations });
+    let commit = call::Commit { id, role: Some(role), agents: agents.collect() };
+    Call { commit: Some(Box::new(commit)), ..of_type(Type::Commit) }
 }
 
 pub fn decline_inverse_offer(id: &OfferId) -> Call {
