@@ -225,6 +225,10 @@ impl Apps {
     /// its requests.
     fn push_call(&mut self, state: &mut State, call: Call, term: &mut Term) {
         state.send_checkpoint();
+        if let Some(commit) = &call.commit {
+            state.watch_commit(commit.id.clone(), term);
+        }
+
         let requests = call.kill.as_ref().and_then(|kill| {
             let instance = state.core.instance(&InstanceId::parse(&kill.task_id.value)?)?;
             let backends = Vec::from_iter(endpoints::addresses(instance).into_iter().flatten());

@@ -54,6 +54,9 @@ pub struct Config {
     /// Maximum size of the built images of a top-level role and its sub-roles. Each blob counts
     /// once, regardless of its copies.
     pub image_bytes_max: usize,
+    /// The secret from which the tokens of gangs are derived. It must be random, and independent of
+    /// the scheduler's seed, which the ids of tasks give away.
+    pub token_key: [u8; 16],
 }
 
 impl Config {
@@ -92,6 +95,7 @@ impl Default for Config {
             stored_bytes_max: 200 << 20,
             batch_bytes_max: 4 << 20,
             image_bytes_max: 20 << 30,
+            token_key: [0; 16],
         }
     }
 }

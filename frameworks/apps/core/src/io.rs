@@ -31,6 +31,13 @@ pub enum Input {
     InverseRescinded(OfferId),
     /// A status update, which the scheduler acknowledges itself.
     Update(v1::TaskStatus),
+    CommitResult(v1::scheduler::event::CommitResult),
+    /// The master has refused the COMMIT with this id because of its content, such as an invalid or
+    /// unauthorized task.
+    CommitRefused {
+        id: String,
+        message: String,
+    },
     /// A FAILURE event without an executor.
     AgentRemoved(AgentId),
     AgentConditions(v1::scheduler::event::AgentConditions),

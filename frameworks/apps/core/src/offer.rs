@@ -27,6 +27,7 @@ const REFUSAL: Duration = Duration::from_secs(30);
 /// round had no room.
 const REFUSAL_AFTER_CHANGE: Duration = Duration::from_secs(1);
 
+#[derive(Clone)]
 pub(crate) struct Offer {
     message: Arc<v1::Offer>,
     pool: OfferPool,
@@ -40,6 +41,8 @@ pub(crate) struct Offer {
     /// Number of instances whose volumes are used or destroyed.
     reservations: usize,
     awaits_next_offer: bool,
+    /// True if a COMMIT has the offer's launches.
+    is_committed: bool,
 }
 
 impl Offer {
@@ -83,6 +86,7 @@ impl Offer {
             launch_bytes: 0,
             reservations: 0,
             awaits_next_offer: false,
+            is_committed: false,
         }
     }
 
@@ -143,7 +147,8 @@ impl Offer {
     }
 
     pub fn is_full(&self) -> bool {
-        self.launches >= LAUNCHES_MAX
+        self.is_committed
+            || self.launches >= LAUNCHES_MAX
             || self.launch_bytes >= LAUNCH_BYTES_MAX
             || self.reservations >= RESERVATIONS_MAX
     }
@@ -302,6 +307,19 @@ impl Offer {
         self.pool.launch_group(group);
     }
 
+    /// Returns whether a COMMIT may use the offer. The master then rescinds the offer, and would
+    /// drop any other operation.
+    pub fn is_unused(&self) -> bool {
+        self.launches == 0 && self.pool.operation_count() == 0
+    }
+
+    /// Returns the launches for a COMMIT, which must precede the offer's answer. The offer takes no
+    /// further operation.
+    pub fn commit(&mut self) -> Vec<v1::offer::Operation> {
+        self.is_committed = true;
+        self.pool.clone().into_operations()
+    }
+
     pub fn answer(self, cx: &mut Context) {
         let refuse = match self.launches {
             0 if self.awaits_next_offer || !cx.has_room_for_launch(self.role()) => {
@@ -311,6 +329,9 @@ impl Offer {
             _ => Duration::ZERO,
         };
         cx.ports.record(&self.pool);
-        cx.call(calls::answer(self.message.id.clone(), self.pool.into_operations(), refuse));
+
+        // After a conflict, the offer of a COMMIT is still outstanding.
+        let operations = if self.is_committed { Vec::new() } else { self.pool.into_operations() };
+        cx.call(calls::answer(self.message.id.clone(), operations, refuse));
     }
 }

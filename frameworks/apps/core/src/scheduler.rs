@@ -46,7 +46,7 @@ use crate::sets::{self, Sets};
 use crate::store::{Store, Table};
 use crate::timers::Timer;
 use crate::volume_history::VolumeHistories;
-use crate::workload::{Progress, Workload};
+use crate::workload::{CommitAnswer, Progress, Workload};
 use crate::workloads::Workloads;
 use crate::{
     Catalog, Config, Effect, Event, ImageAgents, Input, InstanceId, RestoreError, Violation, calls,
@@ -172,6 +172,14 @@ impl Scheduler {
             }
             Input::InverseRescinded(id) => self.cancel_drains(|inverse_offer| *inverse_offer == id),
             Input::Update(status) => self.update(status),
+            Input::CommitResult(result) => {
+                let conflict = result.conflicts.first().map(|first| first.message().to_owned());
+                let answer = conflict.map_or(CommitAnswer::Placed, CommitAnswer::Conflict);
+                self.commit_answered(&result.id, answer);
+            }
+            Input::CommitRefused { id, message } => {
+                self.commit_answered(&id, CommitAnswer::Refused(message));
+            }
             Input::Inventory(state) => self.take_inventory(*state),
             Input::Quotas(quotas) => self.check_quotas(quotas),
             Input::Requests(id, load) => self.apply_requests(&id, load),
@@ -554,6 +562,13 @@ impl Scheduler {
                 offer.answer(cx);
             }
         }
+    }
+
+    /// Passes the answer to a COMMIT to its gang. A commit has the id of its first instance.
+    fn commit_answered(&mut self, commit: &str, answer: CommitAnswer) {
+        let Some(id) = InstanceId::parse(commit) else { return };
+        let cx = &mut self.cx;
+        self.workloads.change(&id.app, |workload| workload.commit_answered(&id, answer, cx));
     }
 
     fn update(&mut self, status: v1::TaskStatus) {

@@ -40,6 +40,8 @@ pub(crate) enum Timer {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum AppTimer {
     Backoff,
+    /// The end of a gang's pause.
+    Gang,
     ProgressDeadline,
     /// The next attempt of the downloads that have failed.
     Pull,

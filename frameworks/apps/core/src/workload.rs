@@ -9,6 +9,9 @@ mod evacuation;
 mod external_volumes;
 mod failed_starts;
 mod failures;
+mod gang_attempt;
+mod gang_plan;
+mod gang_wait;
 mod growth;
 mod instances;
 mod launch;
@@ -35,7 +38,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mezzo_apps_model::api::{RunCommand, RunState};
-use mezzo_apps_model::{App, OneOff, PathId, Promote};
+use mezzo_apps_model::{App, Job, OneOff, PathId, Promote};
 use mezzo_instances::Stop;
 use mezzo_proto::v1::TaskState;
 use mezzo_toolkit::Placement;
@@ -47,6 +50,8 @@ pub(crate) use demands::may_preempt_anywhere;
 use failed_starts::FailedStarts;
 pub use failures::Failure;
 use failures::Failures;
+use gang_attempt::{GangAttempt, Sequel};
+use gang_wait::GangWait;
 use instances::Instances;
 pub(crate) use launch::check_machine;
 use places::PlaceSearch;
@@ -64,6 +69,7 @@ use scale_order::StopOrder;
 pub(crate) use scale_order::volumes_to_reclaim;
 use scaling::Scaling;
 use target::{Kind, Mark, Stage, Target};
+pub(crate) use tasks::CommitAnswer;
 
 use crate::autoscaler::Autoscaler;
 use crate::catalog::VersionCache;
@@ -92,6 +98,9 @@ pub(crate) struct WorkloadRecord {
     removed: bool,
     failures: Failures,
     runs: Runs,
+    /// Set from the COMMIT of a gang until all its tasks have ended.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    attempt: Option<GangAttempt>,
     /// Set while the app is autoscaled and not stopped.
     #[serde(skip_serializing_if = "Option::is_none")]
     scaling: Option<Scaling>,
@@ -131,6 +140,7 @@ pub(crate) struct Workload {
     watch: Option<Watch>,
     resize: Option<resize::Attempt>,
     failed_starts: FailedStarts,
+    gang_wait: GangWait,
     quota: QuotaState,
     awaited_writer: Option<Writer>,
     autoscaler: Autoscaler,
@@ -155,6 +165,7 @@ impl Workload {
             watch: None,
             resize,
             failed_starts: FailedStarts::default(),
+            gang_wait: GangWait::default(),
             quota: QuotaState::default(),
             awaited_writer: None,
             autoscaler: Autoscaler::default(),
@@ -230,6 +241,7 @@ impl Workload {
 
         self.resize = resize::Attempt::of(app);
         self.quota.shortage = None;
+        self.gang_wait.reset_delay();
         self.instances.change_delays(DelayChange::ResetAll, cx);
         self.releases_changed(cx);
         // The `unreachableStrategy` may be new.
@@ -379,6 +391,7 @@ impl Workload {
     }
 
     pub fn reset_failures(&mut self, cx: &mut Context) {
+        self.gang_wait.reset_delay();
         self.instances.change_delays(DelayChange::ResetAll, cx);
         self.record.failures.reset();
         self.save(cx);
@@ -449,6 +462,10 @@ impl Workload {
         }
         self.advance_rebalance(cx);
         self.end_replacements(cx);
+        if let Some(job) = self.app().clone().mezzo.job.as_ref().filter(|job| job.gang.is_some()) {
+            self.advance_gang(job, cx);
+        }
+
         if self.kind() != Kind::Job {
             let capacity = self.capacity();
             let order = self.stop_order();
@@ -470,6 +487,37 @@ impl Workload {
         self.awaited_writer = self.find_awaited_writer(cx);
         self.forget_past_limits();
         self.time_stand_ins(cx);
+    }
+
+    /// Stops all ranks if any rank is missing, whatever the cause, and counts the attempt when
+    /// their tasks have ended.
+    fn advance_gang(&mut self, job: &Job, cx: &mut Context) {
+        for id in gang_attempt::lost_ranks(&self.instances) {
+            self.give_up(&id, cx);
+        }
+
+        let is_whole = match &self.record.attempt {
+            Some(attempt) => attempt.is_whole(&self.record.runs, &self.instances),
+            // The record of the attempt was unreadable.
+            None => self.instances().all(gang_attempt::is_live),
+        };
+        if is_whole {
+            return;
+        }
+
+        gang_attempt::stop_ranks(&mut self.instances, cx);
+        if self.instances().next().is_none()
+            && let Some(attempt) = self.record.attempt.take()
+        {
+            let sequel = attempt.conclude(job, &mut self.record.runs, &mut self.instances, cx);
+            let app = &self.instances.target().app;
+            match sequel {
+                Sequel::Nothing => self.gang_wait = GangWait::default(),
+                Sequel::Retry => self.gang_wait.pause_after_failure(app, cx),
+                Sequel::Restart => self.gang_wait.pause_briefly(&app.id, cx),
+            }
+            self.save(cx);
+        }
     }
 
     /// Keeps the command of `mezzo app run` from being repeated, and schedules the job's removal.
@@ -568,6 +616,7 @@ impl Workload {
                 self.search.pulls.forget_failures();
                 cx.engine.demands.revive(&self.app().role);
             }
+            AppTimer::Gang => self.gang_wait.resume(),
             _ if self.is_frozen(cx) => {}
             AppTimer::Backoff => {}
             // The releases take turns while neither can start.
@@ -579,8 +628,8 @@ impl Workload {
                 }
             }
             AppTimer::ProgressDeadline => {
-                // The new version is not to blame while it waits for a user, a master, an agent, the
-                // build of its image, or the end of old tasks.
+                // The new version is not to blame while it waits for a user, a master, an agent,
+                // the build of its image, or the end of old tasks.
                 let is_excused = self.awaits_promotion()
                     || !self.releases.conditions.after.is_empty()
                     || !cx.is_subscribed()

@@ -101,6 +101,7 @@ impl State {
             deployments_max: flags.max_running_deployments,
             image_bytes_max: flags.image_storage_per_role.try_into().unwrap_or(usize::MAX),
             launch_timeout: flags.task_launch_timeout,
+            token_key: uuid::Uuid::new_v4().into_bytes(),
             ..Config::default()
         };
         let settings = Settings {
@@ -189,6 +190,7 @@ impl State {
             Event::InverseOffers(offers) => Input::InverseOffers(offers),
             Event::InverseRescinded(id) => Input::InverseRescinded((&id).into()),
             Event::AgentConditions(conditions) => Input::AgentConditions(conditions),
+            Event::CommitResult(result) => Input::CommitResult(result),
             Event::Update(status) => Input::Update(status),
             Event::Failure { agent_id: Some(id), executor_id: None, .. } => {
                 Input::AgentRemoved((&id).into())
@@ -205,6 +207,13 @@ impl State {
         };
 
         self.core.handle(self.now(), input);
+    }
+
+    /// Tells the core if the master refuses the COMMIT with this id.
+    pub(super) fn watch_commit(&mut self, id: String, term: &mut Term) {
+        let refusal = term.connection.watch_commit(id.clone());
+        self.background
+            .start(term, async move { Some(Input::CommitRefused { id, message: refusal.await? }) });
     }
 
     pub(super) fn start_pull(&mut self, pull: Pull, term: &Term) {

@@ -69,7 +69,8 @@ impl Scheduler {
         if !self.has_cluster_network() {
             // Clusters that come from DC/OS may have a CNI network `dcos`.
             let mut names = app.networks.iter().filter_map(|network| network.name.as_deref());
-            let joins = old.is_none() && names.any(|name| name == CLUSTER_NETWORK);
+            let joins = old.is_none()
+                && (app.gang().is_some() || names.any(|name| name == CLUSTER_NETWORK));
             let adds_policy = app.mezzo.allow_from.is_some()
                 && old.is_none_or(|old| old.mezzo.allow_from != app.mezzo.allow_from);
             if joins || adds_policy {

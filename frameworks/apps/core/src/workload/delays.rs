@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use mezzo_apps_model::Timestamp;
+use mezzo_apps_model::{App, Timestamp};
 use mezzo_toolkit::{Backoff, BackoffPolicy};
 use mezzo_types::Now;
 
@@ -77,12 +77,7 @@ impl Delays {
             }
         }
 
-        let policy = BackoffPolicy {
-            initial: Duration::from_secs(app.backoff_seconds.into()),
-            factor: app.backoff_factor,
-            max: Duration::from_secs(app.max_launch_delay_seconds.into()),
-        };
-        backoff.fail(now, &policy);
+        backoff.fail(now, &backoff_policy(app));
         self.backoffs.insert(key, (app.config_version(), backoff));
         self.running.insert((backoff.deadline(), key));
     }
@@ -98,5 +93,13 @@ impl Delays {
         let (release, backoff) = self.backoffs.remove(&key)?;
         self.running.remove(&(backoff.deadline(), key));
         Some((release, backoff))
+    }
+}
+
+pub(super) fn backoff_policy(app: &App) -> BackoffPolicy {
+    BackoffPolicy {
+        initial: Duration::from_secs(app.backoff_seconds.into()),
+        factor: app.backoff_factor,
+        max: Duration::from_secs(app.max_launch_delay_seconds.into()),
     }
 }

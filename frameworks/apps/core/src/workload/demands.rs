@@ -90,7 +90,10 @@ impl Workload {
 
     /// Returns whether the workload may have a use for an offer that fits none of its `demands`.
     pub fn needs_all_offers(&self, need: &Need, demands: &[scheduler::Demand]) -> bool {
-        if demands.is_empty() || self.seeks_move() {
+        // A demand cannot say which agents the constraints allow beside each other.
+        let is_constrained_gang =
+            need.app.gang().is_some() && !need.app.plain_constraints().is_empty();
+        if demands.is_empty() || self.seeks_move() || is_constrained_gang {
             return true;
         }
 

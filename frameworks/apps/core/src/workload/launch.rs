@@ -1,15 +1,18 @@
 //! Launches of a workload's missing instances on offers.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BinaryHeap};
+use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 use std::sync::Arc;
 
-use mezzo_apps_model::{App, AppNames, Launch};
+use mezzo_apps_model::{App, AppNames, GangLaunch, Launch};
 use mezzo_toolkit::{AgentProfile, Allocation, Demand, Mismatch, Placement};
 use mezzo_types::{AgentId, NetworkMode};
+use sha2::{Digest, Sha256};
 
 use super::Workload;
 use super::external_volumes::check_external_volumes;
+use super::gang_attempt::GangAttempt;
+use super::gang_plan::{Candidate, GangPlan};
 use super::places::relaunch_obstacle;
 use super::scale_order::prepare_new_volume;
 use super::slots::SlotKey;
@@ -19,7 +22,7 @@ use crate::instance::VolumeState;
 use crate::offer::Offer;
 use crate::project_volumes::PROJECT_VOLUMES_MAX;
 use crate::queue::Need;
-use crate::{Goal, Instance, InstanceId, OfferStatistics, ProjectVolume, Task, tenant};
+use crate::{Goal, Instance, InstanceId, OfferStatistics, ProjectVolume, Task, calls, tenant};
 
 /// The launches of one definition on one set of offers.
 pub(super) struct Attempt<'a> {
@@ -30,6 +33,8 @@ pub(super) struct Attempt<'a> {
     enforce_role: bool,
     /// For an app with one instance per agent, the instances that wait for their agents.
     idle_by_agent: BTreeMap<AgentId, InstanceId>,
+    /// Set once all ranks of a gang have their places.
+    gang: Option<GangLaunch>,
 }
 
 impl Attempt<'_> {
@@ -42,6 +47,7 @@ impl Attempt<'_> {
             patterns,
             enforce_role,
             idle_by_agent: BTreeMap::new(),
+            gang: None,
         }
     }
 }
@@ -71,7 +77,7 @@ impl Workload {
             || unplaced.is_some()
             || self.seeks_move()
             || self.misfits().next().is_some();
-        let delayed = self.instances.delayed_launches();
+        let delayed = self.delayed_launches();
         if (!wants_offers && delayed == 0) || app.check_expansion().is_err() {
             return None;
         }
@@ -87,6 +93,29 @@ impl Workload {
         })
     }
 
+    /// Returns the number of instances that would start but for their delays.
+    pub(super) fn delayed_launches(&self) -> u32 {
+        if self.gang_wait.is_paused() {
+            self.waiting_ranks()
+        } else {
+            self.instances.delayed_launches()
+        }
+    }
+
+    /// Returns the run of a gang that needs an attempt, once all earlier tasks have ended.
+    pub fn waiting_gang(&self) -> Option<u64> {
+        let is_free = self.app().gang().is_some()
+            && self.record.attempt.is_none()
+            && self.instances().next().is_none()
+            && !self.record.runs.is_abandoned();
+        if is_free { self.record.runs.first_active().map(|run| run.number) } else { None }
+    }
+
+    /// Returns the size of a [waiting gang](Self::waiting_gang), or else 0.
+    pub(super) fn waiting_ranks(&self) -> u32 {
+        self.waiting_gang().and(self.app().gang()).map_or(0, |gang| gang.size)
+    }
+
     /// Returns whether `mezzo.restart` forbids launches of `app`. It counts only the failures of
     /// the newest release.
     pub(super) fn has_given_up(&self, app: &App) -> bool {
@@ -100,8 +129,10 @@ impl Workload {
     }
 
     /// Allows only one task of a release until that task has reported the release's digests.
+    /// A gang cannot start in part.
     fn launch_limit(&self, app: &App) -> u32 {
-        if !app.awaits_digest() || app.config_version() != self.app().config_version() {
+        let is_newest = app.config_version() == self.app().config_version();
+        if !app.awaits_digest() || !is_newest || app.gang().is_some() {
             return u32::MAX;
         }
         let slots = self.instances.marked(Mark::Current).map(|key| self.instances.slot(key));
@@ -126,6 +157,9 @@ impl Workload {
 
         let retries = self.instances.count(Mark::Vacant) - self.instances.count(Mark::DelayedEmpty);
         match self.instances.target().replacement() {
+            Some(app) if job.gang.is_some() => {
+                (app, if self.gang_wait.is_paused() { 0 } else { self.waiting_ranks() })
+            }
             Some(app) if !self.record.runs.is_abandoned() => {
                 (app, self.record.runs.missing_slots(job).saturating_add(retries))
             }
@@ -149,6 +183,13 @@ impl Workload {
         let mut attempt = Attempt::new(app, enforce_role);
         if self.seeks_move() {
             self.start_move(&mut attempt, offers, cx);
+            return;
+        }
+        if app.gang().is_some() {
+            if need.count > 0 && cx.has_room_for_launch(&app.role) {
+                self.launch_gang(attempt, offers, statistics, cx);
+            }
+            self.give_up_lost(cx);
             return;
         }
 
@@ -232,9 +273,100 @@ impl Workload {
         self.find_places(offers, statistics, cx);
         self.adjust_reservations(offers, statistics, cx);
         if self.kind() == Kind::Job {
-            for id in self.instances.lost() {
-                self.give_up(&id, cx);
+            self.give_up_lost(cx);
+        }
+    }
+
+    /// Gives up a job's unreachable tasks, because offers show that the masters have other agents.
+    fn give_up_lost(&mut self, cx: &mut Context) {
+        for id in self.instances.lost() {
+            self.give_up(&id, cx);
+        }
+    }
+
+    /// Launches all ranks of a gang's next attempt, or none.
+    fn launch_gang(
+        &mut self,
+        mut template: Attempt,
+        offers: &mut [Offer],
+        statistics: &mut OfferStatistics,
+        cx: &mut Context,
+    ) {
+        let app = template.app;
+        let (Some(gang), Some(run)) = (app.gang(), self.waiting_gang()) else { return };
+
+        let candidates = self.gang_candidates(&template, offers, statistics, cx);
+        let plan = GangPlan::new(app, gang.size, offers, candidates);
+        if plan.size() < gang.size {
+            self.gang_wait.note_shortage(&app.id, gang.size, &plan, offers, cx);
+            for (position, mismatches) in plan.into_rejections() {
+                let offer = &offers[position];
+                statistics.record_unused(cx.time(), offer.message(), offer.agent(), mismatches);
             }
+            return;
+        }
+
+        let Some(counts) = self.record.runs.active_mut(run) else { return };
+        self.record.attempt = Some(GangAttempt::begin(counts, gang));
+        template.gang = Some(gang_launch(app, gang.size, counts.attempt, cx));
+
+        let mut used = BTreeSet::new();
+        for (index, (position, allocation)) in (0..).zip(plan.apply(offers)) {
+            let offer = &mut offers[position];
+            let uuid = cx.last_restore.mark(cx.ids.next_uuid());
+            let id = InstanceId::new(app.id.clone(), uuid, index);
+            self.start_task(&template, (id, (Some(run), index)), allocation, offer, cx);
+            statistics.record_used(cx.time(), &offer.agent().id);
+            used.insert(position);
+        }
+
+        let mut launches: BTreeMap<AgentId, Vec<_>> = BTreeMap::new();
+        for position in used {
+            let offer = &mut offers[position];
+            launches.entry(offer.agent().id.clone()).or_default().extend(offer.commit());
+        }
+        if let Some(first) = self.instances().next() {
+            cx.call(calls::commit(first.id.to_string(), app.role.clone(), launches));
+        }
+
+        self.gang_wait.note_commit();
+        self.quota.shortage = None;
+        self.save(cx);
+    }
+
+    /// Returns the offers that a COMMIT may use, and whose agents may run a rank.
+    fn gang_candidates(
+        &self,
+        attempt: &Attempt,
+        offers: &[Offer],
+        statistics: &mut OfferStatistics,
+        cx: &Context,
+    ) -> Vec<Candidate> {
+        let mut candidates = Vec::new();
+        for (position, offer) in offers.iter().enumerate().filter(|(_, offer)| offer.is_unused()) {
+            let agent = offer.agent();
+            if let Err(mismatches) = self.check_rank(attempt, offer, cx) {
+                statistics.record_unused(cx.time(), offer.message(), agent, mismatches);
+                continue;
+            }
+
+            let failures = self.failed_starts.penalty(&agent.id, cx.now);
+            let penalty = (failures, cx.is_short_of_memory(&agent.id));
+            candidates.push(Candidate { penalty, load: cx.agents.count(&agent.id), position });
+        }
+        candidates
+    }
+
+    /// Checks that the first rank of a gang may start on the offer's agent, given room.
+    pub(super) fn check_rank(
+        &self,
+        attempt: &Attempt,
+        offer: &Offer,
+        cx: &Context,
+    ) -> Result<(), Vec<Mismatch>> {
+        match check_external_volumes(attempt.app, offer, cx) {
+            Some(mismatch) => Err(vec![mismatch]),
+            None => self.check_agent(attempt, offer, cx),
         }
     }
 
@@ -599,7 +731,7 @@ impl Workload {
             host_ports: allocation.ports.clone(),
             index,
             run,
-            gang: None,
+            gang: attempt.gang.clone(),
             enforce_role: attempt.enforce_role,
         };
 
@@ -693,6 +825,13 @@ pub(crate) fn check_machine(
 
 pub(super) fn is_waiting(instance: &Instance) -> bool {
     instance.is_idle() && instance.goal == Goal::Running && !instance.has_completed()
+}
+
+fn gang_launch(app: &App, size: u32, attempt: u32, cx: &mut Context) -> GangLaunch {
+    let names = AppNames::new(&app.id, &cx.config.framework_name);
+    let hosts = names.iter().flat_map(|names| (0..size).map(|rank| names.instance(rank)));
+    let token = Sha256::digest([cx.config.token_key, cx.ids.next_uuid().0].concat());
+    GangLaunch { attempt, hosts: hosts.collect(), token: format!("{token:x}") }
 }
 
 fn search_domain(app: &App, cx: &Context) -> Option<String> {

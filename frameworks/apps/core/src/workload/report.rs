@@ -104,12 +104,23 @@ impl Workload {
         self.instances.counts().tasks == 0 && self.desired() > 0
     }
 
+    /// Returns whether the master has yet to say if it has placed the gang.
+    pub fn is_committing(&self) -> bool {
+        let is_unreported = |rank: &Instance| rank.task.state == TaskState::TaskStaging;
+        self.record.attempt.is_some()
+            && self.gang_wait.awaits_result()
+            && self.instances().all(is_unreported)
+    }
+
     pub fn gave_up(&self) -> bool {
         self.record.failures.gave_up()
     }
 
     /// Returns the time until the next launch, if all launches are delayed.
     pub fn delay(&self, now: Now) -> Duration {
+        if self.waiting_gang().is_some() {
+            return self.gang_wait.delay(now);
+        }
         if self.instances.delayed_launches() == 0 || self.next_launches().1 > 0 {
             return Duration::ZERO;
         }
@@ -119,6 +130,9 @@ impl Workload {
     /// Returns the number of instances that should run.
     pub fn desired(&self) -> u32 {
         match &self.app().mezzo.job {
+            Some(job) if job.gang.is_some() => {
+                self.waiting_ranks() + self.instances.count(Mark::Member)
+            }
             Some(job) => self
                 .record
                 .runs
@@ -291,7 +305,7 @@ impl Workload {
         }
 
         if !self.delay(now).is_zero() {
-            let instances = counted(self.instances.delayed_launches(), "instance");
+            let instances = counted(self.delayed_launches(), "instance");
             let seconds = self.delay(now).as_secs_f64().ceil();
             return Some(format!("{instances} will start in {seconds} s{failure}"));
         }
@@ -312,6 +326,12 @@ impl Workload {
         }
         if let Some(limit) = self.quota_phrase() {
             return Some(format!("the next instance cannot start: {limit}"));
+        }
+        if self.waiting_gang().is_some()
+            && let Some(obstacle) = self.gang_wait.obstacle(self.waiting_ranks())
+        {
+            let summary = rejections.and_then(Rejections::summary);
+            return Some(obstacle + &summary.map_or(String::new(), |text| format!("; {text}")));
         }
 
         let Some(need) = self.need().filter(|need| need.count > 0 || self.expected() == 0) else {

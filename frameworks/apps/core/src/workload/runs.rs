@@ -53,6 +53,19 @@ impl Runs {
         &self.runs
     }
 
+    /// Returns the oldest active run.
+    pub fn first_active(&self) -> Option<&Run> {
+        self.runs.iter().find(|run| run.state == RunState::Active)
+    }
+
+    pub fn active(&self, number: u64) -> Option<&Run> {
+        self.runs.iter().find(|run| run.number == number && run.state == RunState::Active)
+    }
+
+    pub fn active_mut(&mut self, number: u64) -> Option<&mut Run> {
+        self.runs.iter_mut().find(|run| run.number == number && run.state == RunState::Active)
+    }
+
     pub fn last_success(&self) -> Option<Timestamp> {
         self.runs.iter().filter_map(success_time).max().max(self.dropped_success)
     }
@@ -139,6 +152,12 @@ impl Runs {
         self.stop_ended(instances, reason, cx);
     }
 
+    /// Ends the run of a gang whose attempt has succeeded.
+    pub fn succeed(&mut self, number: u64, instances: &mut Instances, cx: &mut Context) {
+        self.end(cx.time(), |run| (run.number == number).then_some(RunState::Succeeded));
+        self.stop_ended(instances, Stop::Retire, cx);
+    }
+
     pub fn abandon(&mut self) {
         self.is_abandoned = !self.launched.is_empty();
     }
@@ -156,7 +175,7 @@ impl Runs {
         }
     }
 
-    /// Counts the result of a task.
+    /// Counts the result of a task, or the failure of a gang's attempt.
     pub fn record(
         &mut self,
         job: &Job,
@@ -226,7 +245,8 @@ fn success_time(run: &Run) -> Option<Timestamp> {
 }
 
 fn outcome(job: &Job, run: &Run) -> Option<RunState> {
-    if run.succeeded >= job.completions {
+    // An attempt decides its own success, because it keeps the size with which it began.
+    if job.gang.is_none() && run.succeeded >= job.completions {
         Some(RunState::Succeeded)
     } else if run.failed > job.retries {
         Some(RunState::Failed)

@@ -21,6 +21,15 @@ use crate::kept_volumes::KeptReservation;
 use crate::plan::CarriedService;
 use crate::{Error, Event, Goal, Instance, InstanceId, Irreplaceable};
 
+/// The master's answer to the COMMIT of a gang.
+pub(crate) enum CommitAnswer {
+    Placed,
+    /// The resources were no longer available, for this reason.
+    Conflict(String),
+    /// A task is invalid or not authorized, for this reason.
+    Refused(String),
+}
+
 impl Workload {
     pub fn restore_instance(&mut self, instance: Instance, cx: &mut Context) {
         // Mezzo 0.2 does not store that a release has used the data.
@@ -88,6 +97,10 @@ impl Workload {
         }
 
         self.record.failures.note_end(status);
+        if let Some(attempt) = &mut self.record.attempt {
+            attempt.note_end(&instance, status, &mut self.record.runs, &mut self.instances, cx);
+            self.save(cx);
+        }
         if instance.has_completed() {
             self.has_new_completion = true;
             return true;
@@ -119,6 +132,41 @@ impl Workload {
             }
         }
         true
+    }
+
+    /// Applies the answer to the COMMIT that has launched the instance `first`. The master reports
+    /// no task of a failed COMMIT, so the ranks get the statuses that a failed ACCEPT causes.
+    pub fn commit_answered(&mut self, first: &InstanceId, answer: CommitAnswer, cx: &mut Context) {
+        // The master also refuses the calls of a subscription that has ended.
+        if !self.instances.get(first).is_some_and(|rank| rank.confirmed) {
+            return;
+        }
+        let Some(attempt) = &self.record.attempt else { return };
+
+        let (state, reason, message) = match answer {
+            CommitAnswer::Placed => return self.gang_wait.note_result(None),
+            CommitAnswer::Conflict(message) => {
+                attempt.release_number(&mut self.record.runs);
+                self.gang_wait.note_result(Some(message.clone()));
+                (TaskState::TaskDropped, Reason::InvalidOffers, message)
+            }
+            CommitAnswer::Refused(message) => {
+                self.gang_wait.note_result(None);
+                (TaskState::TaskError, Reason::TaskInvalid, message)
+            }
+        };
+
+        for id in self.instances.ids(|_| true) {
+            let Some(rank) = self.instances.get(&id) else { continue };
+            let status = TaskStatus {
+                task_id: rank.task_id().to_proto(),
+                state: state as i32,
+                reason: Some(reason as i32),
+                message: Some(message.clone()),
+                ..TaskStatus::default()
+            };
+            self.update(&id, &status, cx);
+        }
     }
 
     /// Ends the current phase of an instance.
@@ -227,7 +275,11 @@ impl Workload {
             && let Some(run) = instance.run
             && (is_own_fault || instance.task.started_at.is_some())
         {
-            self.record.runs.record(job, run, succeeded, &mut self.instances, cx);
+            if job.gang.is_none() {
+                self.record.runs.record(job, run, succeeded, &mut self.instances, cx);
+            } else if !succeeded && let Some(attempt) = &mut self.record.attempt {
+                attempt.fail(&mut self.instances, cx);
+            }
         }
         self.save(cx);
     }

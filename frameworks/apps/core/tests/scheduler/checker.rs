@@ -242,7 +242,9 @@ impl Checker {
             self.data.insert((task.app.clone(), task.index), volume.to_owned());
         }
 
-        for operation in call.accept.iter().flat_map(|accept| &accept.operations) {
+        let accepted = call.accept.iter().flat_map(|accept| &accept.operations);
+        let committed = call.commit.iter().flat_map(|commit| &commit.agents);
+        for operation in accepted.chain(committed.flat_map(|agent| &agent.operations)) {
             self.data.retain(|_, volume| !matches(&self.wiped, volume));
             self.former_data.retain(|volume| !matches(&self.wiped, volume));
             let created = operation.create.iter().flat_map(|create| &create.volumes);

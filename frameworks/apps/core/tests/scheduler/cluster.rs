@@ -106,7 +106,8 @@ fn translate(event: Event) -> Option<Input> {
         Event::Update(status) => Input::Update(without_stored_result(status)),
         Event::AgentConditions(event) => Input::AgentConditions(event),
         Event::AgentRemoved(agent) => Input::AgentRemoved(agent),
-        Event::OperationUpdate(_) | Event::CommitResult(_) => return None,
+        Event::CommitResult(result) => Input::CommitResult(result),
+        Event::OperationUpdate(_) => return None,
     })
 }
 

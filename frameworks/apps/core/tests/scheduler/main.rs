@@ -20,6 +20,7 @@ mod deployments;
 mod disks;
 mod external_volumes;
 mod faults;
+mod gangs;
 mod gate;
 mod growth;
 mod handovers;

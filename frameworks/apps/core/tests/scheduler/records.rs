@@ -21,7 +21,7 @@ use crate::projects;
 use crate::steps::{Fault, Work};
 use crate::world::{Records, World, app, id, job, resident};
 
-const SAMPLES: [&str; 14] = [
+const SAMPLES: [&str; 15] = [
     include_str!("records/1.tsv"),
     include_str!("records/2.tsv"),
     include_str!("records/3.tsv"),
@@ -36,6 +36,7 @@ const SAMPLES: [&str; 14] = [
     include_str!("records/12.tsv"),
     include_str!("records/13.tsv"),
     include_str!("records/14.tsv"),
+    include_str!("records/15.tsv"),
 ];
 /// Fields that are still read, but no longer written.
 const FORMER_FIELDS: [&str; 2] = ["step", "workload/hold/Paused"];
@@ -124,6 +125,7 @@ fn scenario() -> Records {
         .chain(records_of_project())
         .chain(crate::built_images::records())
         .chain(crate::carry_over::records())
+        .chain(crate::gangs::records())
         .chain(crate::lifecycle::records())
         .chain(records_of_operations())
         .chain(crate::segments::records())

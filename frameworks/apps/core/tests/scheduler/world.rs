@@ -431,9 +431,9 @@ impl World {
         if (self.cluster.events.is_empty() || self.below(2) == 0)
             && let Some(call) = self.calls.pop_front()
         {
-            let is_accept = call.accept.is_some();
+            let may_launch = call.accept.is_some() || call.commit.is_some();
             self.cluster.call(call);
-            if is_accept {
+            if may_launch {
                 self.images.provision(&mut self.cluster);
                 self.registry.provision(&mut self.cluster);
                 self.peak_tasks = self.peak_tasks.max(self.cluster.live_tasks().count());

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use mezzo_toolkit::master_limits::{
     LAUNCH_BYTES_MAX, SizeError, check_executor, check_size, check_task,
 };
+use prost::Message;
 
 use crate::{App, EnvValue, Labels, Launch};
 
@@ -14,6 +15,9 @@ use crate::{App, EnvValue, Labels, Launch};
 const ENTRY_BYTES: usize = 64;
 /// Maximum number of variables that each container of a pod gets for one endpoint.
 const VARIABLES_PER_ENDPOINT: usize = 6;
+/// Maximum size of all tasks of a gang. The scheduler builds them at once, and sends them in one
+/// call, which also needs room for the peers' names.
+const GANG_BYTES_MAX: usize = 16 << 20;
 
 impl App {
     /// Checks that the tasks of an instance are small enough to be built. The work is proportional
@@ -31,14 +35,17 @@ impl App {
     /// Checks that the master accepts the sizes of an instance's tasks.
     ///
     /// # Errors
-    /// A task, its executor, or a part of either is too large.
+    /// A task, its executor, or a part of either is too large, or the tasks of a gang together.
     pub fn check_launch(&self) -> Result<(), SizeError> {
         self.check_expansion()?;
 
         let host_ports = vec![u16::MAX; self.ports().count()];
         let launch = Launch { host_ports, ..Launch::placeholder(self) };
         if !self.is_pod() {
-            return check_task(&self.task_info(&launch));
+            let task = self.task_info(&launch);
+            check_task(&task)?;
+            let ranks = self.gang().map_or(0, |gang| gang.size as usize);
+            return check_size("all tasks of the gang", ranks * task.encoded_len(), GANG_BYTES_MAX);
         }
 
         let group = self.task_group(&launch, str::to_owned);

@@ -94,3 +94,12 @@ fn task_gets_the_options_of_torchrun_unless_the_job_sets_them() {
     ];
     assert_eq!(found, BTreeMap::from(expected));
 }
+
+#[test]
+fn size_limit_applies_to_all_tasks_together() {
+    let fields = json!({"env": {"LARGE": "x".repeat(100_000)}});
+    assert_eq!(create(fields.clone(), &json!({"gang": {"size": 128}})).check_launch(), Ok(()));
+
+    let error = create(fields, &json!({"gang": {"size": 256}})).check_launch().unwrap_err();
+    assert!(error.to_string().starts_with("all tasks of the gang"), "{error}");
+}

@@ -1,0 +1,145 @@
+//! An attempt of a gang, from its COMMIT until all its tasks have ended.
+//!
+//! Each attempt has new instances, and begins only when the workload has no instance. All instances
+//! of a gang therefore belong to one attempt.
+
+use mezzo_apps_model::api::Run;
+use mezzo_apps_model::{Gang, Job};
+use mezzo_instances::Stop;
+use mezzo_proto::v1::task_status::Reason;
+use mezzo_proto::v1::{TaskState, TaskStatus};
+use serde::{Deserialize, Serialize};
+
+use super::instances::Instances;
+use super::runs::Runs;
+use super::target::is_active;
+use crate::context::Context;
+use crate::instance::Phase;
+use crate::{Goal, Instance, InstanceId};
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct GangAttempt {
+    run: u64,
+    /// The settings at the launch. A new definition applies to the next attempt.
+    gang: Gang,
+    has_failed: bool,
+    /// True if the cluster has taken a task's machine or resources.
+    was_evicted: bool,
+}
+
+/// The work that an attempt leaves to its run.
+pub(super) enum Sequel {
+    /// The run has ended.
+    Nothing,
+    /// The next attempt follows a failure.
+    Retry,
+    /// The next attempt follows an end for which the job is not to blame.
+    Restart,
+}
+
+impl GangAttempt {
+    /// Begins the next attempt of a run.
+    pub fn begin(run: &mut Run, gang: Gang) -> GangAttempt {
+        run.attempt = run.attempt.saturating_add(1);
+        run.succeeded = 0;
+        GangAttempt { run: run.number, gang, has_failed: false, was_evicted: false }
+    }
+
+    /// Returns the attempt's number to its run. Call this only if no task can ever have that
+    /// number, because users name checkpoints with it.
+    pub fn release_number(&self, runs: &mut Runs) {
+        if let Some(run) = runs.active_mut(self.run) {
+            run.attempt = run.attempt.saturating_sub(1);
+        }
+    }
+
+    /// Notes the last status of a rank.
+    ///
+    /// This includes the ranks that are being stopped. The ranks fail when they lose a peer, and
+    /// such a failure can arrive before the peer's eviction, or before the success of rank 0.
+    pub fn note_end(
+        &mut self,
+        rank: &Instance,
+        status: &TaskStatus,
+        runs: &mut Runs,
+        instances: &mut Instances,
+        cx: &mut Context,
+    ) {
+        // The agent reports TASK_KILLED after a kill, whatever the exit code is.
+        if status.state() != TaskState::TaskFinished {
+            self.was_evicted |=
+                is_eviction(status) || cx.engine.conditions().get(&rank.agent.id).shutting_down;
+            return;
+        }
+
+        let Some(run) = runs.active_mut(self.run) else { return };
+        run.succeeded += 1;
+        if run.succeeded == self.gang.size || (self.gang.until_first && rank.index == 0) {
+            runs.succeed(self.run, instances, cx);
+        }
+    }
+
+    /// Notes the failure of a rank, and stops the other ranks, so that their ends count as no
+    /// further failures.
+    pub fn fail(&mut self, instances: &mut Instances, cx: &mut Context) {
+        self.has_failed = true;
+        stop_ranks(instances, cx);
+    }
+
+    /// Returns whether the run goes on, and each rank has succeeded or may still succeed.
+    pub fn is_whole(&self, runs: &Runs, instances: &Instances) -> bool {
+        let live = instances.iter().filter(|rank| is_live(rank)).count() as u32;
+        runs.active(self.run).is_some_and(|run| live + run.succeeded >= self.gang.size)
+    }
+
+    /// Counts the attempt after all its tasks have ended.
+    pub fn conclude(
+        self,
+        job: &Job,
+        runs: &mut Runs,
+        instances: &mut Instances,
+        cx: &mut Context,
+    ) -> Sequel {
+        let uses_retry = self.has_failed && !self.was_evicted && runs.active(self.run).is_some();
+        if uses_retry {
+            runs.record(job, self.run, false, instances, cx);
+        }
+
+        match runs.active(self.run) {
+            None => Sequel::Nothing,
+            Some(_) if uses_retry => Sequel::Retry,
+            Some(_) => Sequel::Restart,
+        }
+    }
+}
+
+/// Returns whether a rank has a task that is meant to continue.
+pub(super) fn is_live(rank: &Instance) -> bool {
+    !rank.is_idle() && !rank.task.stopping
+}
+
+/// Stops all ranks for good. The gate refuses that during a hold.
+pub(super) fn stop_ranks(instances: &mut Instances, cx: &mut Context) {
+    for id in instances.ids(|rank| rank.goal == Goal::Running) {
+        instances.stop(&id, Goal::Decommissioned, Stop::Retire, cx);
+    }
+}
+
+/// Returns the unreachable ranks to give up. If no rank is reachable, the masters may be cut off
+/// from a gang that works, so the rules for [all jobs](super::unreachable) apply.
+pub(super) fn lost_ranks(instances: &Instances) -> Vec<InstanceId> {
+    let is_reachable = |rank: &Instance| rank.confirmed && is_active(rank) && !rank.is_suspect();
+    if !instances.iter().any(is_reachable) {
+        return Vec::new();
+    }
+    instances.ids(|rank| rank.confirmed && rank.phase() == Phase::Inactive)
+}
+
+fn is_eviction(status: &TaskStatus) -> bool {
+    match status.reason() {
+        Reason::ContainerPreempted | Reason::AgentDraining => true,
+        // An answer to RECONCILE lacks the cause, and can overtake the update of an eviction.
+        Reason::Reconciliation => status.state() == TaskState::TaskGone,
+        _ => false,
+    }
+}

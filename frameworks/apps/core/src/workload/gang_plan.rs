@@ -1,0 +1,135 @@
+//! The places of a gang's ranks in one set of offers.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BinaryHeap};
+
+use mezzo_apps_model::App;
+use mezzo_toolkit::{Allocation, Constraint, Crowding, Demand, Mismatch, Operator, Placement};
+use mezzo_types::AgentId;
+
+use crate::offer::Offer;
+
+/// An offer whose agent may run ranks.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Candidate {
+    /// Agents with a lower penalty are filled first.
+    pub penalty: (u32, bool),
+    /// Number of instances of all apps on the agent, which decides between equally crowded agents.
+    pub load: usize,
+    /// Position in the set of offers.
+    pub position: usize,
+}
+
+/// As many ranks as fit. The plan works on copies of the offers, so dropping it changes nothing.
+#[derive(Default)]
+pub(super) struct GangPlan {
+    /// The position of each rank's offer, with the rank's resources.
+    ranks: Vec<(usize, Allocation)>,
+    /// The offers that were tried, without the resources of their ranks.
+    remainders: BTreeMap<usize, Offer>,
+    /// The offers that have no room for a further rank.
+    rejections: Vec<(usize, Vec<Mismatch>)>,
+}
+
+impl GangPlan {
+    /// Spreads up to `size` ranks of `app` over the candidates.
+    pub fn new(app: &App, size: u32, offers: &[Offer], candidates: Vec<Candidate>) -> GangPlan {
+        let constraints = app.plain_constraints();
+
+        // With `CLUSTER`, the first rank would otherwise bind the gang to a rack that is too small.
+        let is_open = |rule: &&Constraint| *rule.operator() == Operator::Cluster(None);
+        let mut groups: BTreeMap<Vec<Option<&str>>, Vec<Candidate>> = BTreeMap::new();
+        for candidate in candidates {
+            let agent = offers[candidate.position].agent();
+            let values = constraints.iter().filter(is_open).map(|rule| agent.field(rule.field()));
+            groups.entry(values.collect()).or_default().push(candidate);
+        }
+        let mut groups = Vec::from_iter(groups.into_values());
+        groups.sort_by_cached_key(|group| group.iter().map(|member| member.penalty).max());
+
+        let mut best = GangPlan::default();
+        for group in groups {
+            let plan = GangPlan::spread(app, size, offers, group);
+            if plan.size() == size {
+                return plan;
+            }
+            if plan.size() >= best.size() {
+                best = plan;
+            }
+        }
+        best
+    }
+
+    /// Places each rank on the least crowded offer that fits.
+    fn spread(app: &App, size: u32, offers: &[Offer], candidates: Vec<Candidate>) -> GangPlan {
+        let demand = app.demand();
+        let mut placement = Placement::new(app.plain_constraints());
+        let entry = |candidate: Candidate, crowding: Crowding| {
+            Reverse((candidate.penalty, crowding, candidate))
+        };
+        let entries = candidates.into_iter().map(|candidate| entry(candidate, Crowding::default()));
+        let mut queue = BinaryHeap::from_iter(entries);
+
+        let mut plan = GangPlan::default();
+        while plan.size() < size
+            && let Some(Reverse((_, queued, candidate))) = queue.pop()
+        {
+            let position = candidate.position;
+            let agent = offers[position].agent();
+
+            // Crowding only grows, so it is enough to correct an entry when it reaches the front.
+            if placement.crowding(agent) == queued {
+                if let Err(mismatches) = plan.add_rank(position, offers, &placement, &demand, size)
+                {
+                    plan.rejections.push((position, mismatches));
+                    continue;
+                }
+                placement.add(agent);
+            }
+            queue.push(entry(candidate, placement.crowding(agent)));
+        }
+        plan
+    }
+
+    fn add_rank(
+        &mut self,
+        position: usize,
+        offers: &[Offer],
+        placement: &Placement,
+        demand: &Demand,
+        size: u32,
+    ) -> Result<(), Vec<Mismatch>> {
+        let violations = placement.check(offers[position].agent(), size);
+        if !violations.is_empty() {
+            return Err(violations);
+        }
+
+        let offer = self.remainders.entry(position).or_insert_with(|| offers[position].clone());
+        self.ranks.push((position, offer.take_free(demand)?));
+        Ok(())
+    }
+
+    /// Returns the number of ranks that have a place.
+    pub fn size(&self) -> u32 {
+        self.ranks.len() as u32
+    }
+
+    /// Returns the agent of each rank that has a place.
+    pub fn agents<'a>(&self, offers: &'a [Offer]) -> impl Iterator<Item = &'a AgentId> {
+        self.ranks.iter().map(move |(position, _)| &offers[*position].agent().id)
+    }
+
+    pub fn into_rejections(self) -> Vec<(usize, Vec<Mismatch>)> {
+        self.rejections
+    }
+
+    /// Takes the resources out of the offers. Returns the position of each rank's offer, and the
+    /// rank's resources. The ranks of one agent are consecutive, because neighbours talk most.
+    pub fn apply(mut self, offers: &mut [Offer]) -> Vec<(usize, Allocation)> {
+        for (position, remainder) in self.remainders {
+            offers[position] = remainder;
+        }
+        self.ranks.sort_by_key(|(position, _)| *position);
+        self.ranks
+    }
+}
