@@ -272,6 +272,12 @@ impl Instance {
         }
     }
 
+    /// Returns whether the names of the app's instances list the task. The ranks of a gang need
+    /// their names before they start, because their commands wait for those names.
+    pub(crate) fn has_peer_name(&self) -> bool {
+        self.task.started_at.is_some() || self.app.gang().is_some()
+    }
+
     /// Returns whether the instance should receive requests while no instance of its app
     /// [is routed](Self::is_routed). The routers hold the requests for an app that wakes up.
     pub(crate) fn is_last_resort(&self) -> bool {

@@ -30,6 +30,8 @@ pub struct GangLaunch {
     pub attempt: u32,
     /// The DNS name of each rank.
     pub hosts: Vec<String>,
+    /// The DNS name that lists all ranks. Each command waits until those ranks have addresses.
+    pub peers_name: Option<String>,
     /// A secret with which the tasks can authenticate each other.
     pub token: String,
 }

@@ -11,7 +11,7 @@ use super::Scheduler;
 use super::network::VIPS_MAX;
 use crate::stray_instance::StrayInstance;
 
-/// An instance that has started, or a running task of a held app that the records lack.
+/// An instance that peers can find, or a running task of a held app that the records lack.
 pub(super) struct Member<'a> {
     pub task_id: TaskId,
     pub index: Option<u32>,
@@ -43,7 +43,7 @@ impl Scheduler {
     pub(super) fn members(&self, id: &PathId) -> Vec<Member<'_>> {
         let is_backend = self.traffic_rule(id);
         let mut instances = Vec::from_iter(self.instances(id));
-        instances.retain(|instance| instance.is_routed() || instance.task.started_at.is_some());
+        instances.retain(|instance| instance.is_routed() || instance.has_peer_name());
         instances.sort_by_key(|instance| {
             let doubts = (
                 instance.is_suspect(),

@@ -97,6 +97,10 @@ impl Instances {
         self.forget(&instance.id, cx);
         self.set_timer(&instance, cx);
         cx.emit(Event::InstanceChanged(instance.clone()));
+        if instance.has_peer_name() {
+            cx.changed_endpoints.insert(instance.id.app.clone());
+        }
+
         let key = instance.slot();
         self.restore(instance, cx);
         self.review_slot(key, cx);
@@ -145,7 +149,7 @@ impl Instances {
                 instance.task.health.healthy,
                 // Peers find an instance before it is ready, and a pod through one of its live
                 // containers.
-                instance.app.joins_cluster() && instance.task.started_at.is_some(),
+                instance.app.joins_cluster() && instance.has_peer_name(),
                 instance.task.live_containers().count(),
             )
         };

@@ -830,8 +830,9 @@ pub(super) fn is_waiting(instance: &Instance) -> bool {
 fn gang_launch(app: &App, size: u32, attempt: u32, cx: &mut Context) -> GangLaunch {
     let names = AppNames::new(&app.id, &cx.config.framework_name);
     let hosts = names.iter().flat_map(|names| (0..size).map(|rank| names.instance(rank)));
+    let peers_name = names.as_ref().map(AppNames::all_instances);
     let token = Sha256::digest([cx.config.token_key, cx.ids.next_uuid().0].concat());
-    GangLaunch { attempt, hosts: hosts.collect(), token: format!("{token:x}") }
+    GangLaunch { attempt, hosts: hosts.collect(), peers_name, token: format!("{token:x}") }
 }
 
 fn search_domain(app: &App, cx: &Context) -> Option<String> {

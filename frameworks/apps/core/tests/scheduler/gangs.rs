@@ -87,6 +87,23 @@ fn gang_starts_when_the_last_rank_has_room() {
 }
 
 #[test]
+fn names_list_the_ranks_before_they_start() {
+    let mut world = committing();
+    let records = world.scheduler.dns_records(&id(TRAIN)).unwrap().cluster_names;
+    let listed = |name: &str| &records.iter().find(|it| it.name == name).unwrap().task_ids;
+    world.run(1.0);
+
+    let mut ids = world.ids(TRAIN);
+    for (host, task) in variable(&world, "MEZZO_GANG_HOSTS")[0].split(',').zip(&ids) {
+        assert_eq!(listed(host), std::slice::from_ref(task));
+    }
+    ids.sort();
+    for name in world.tasks(TRAIN, |task| task.networks[0].peers_name().to_owned()) {
+        assert_eq!(*listed(&name), ids);
+    }
+}
+
+#[test]
 fn ranks_get_their_peers_and_admit_only_their_role() {
     let world = running(2, gang(2, 0));
     let [first, second] = [0, 1].map(|rank| format!("train-{rank}.train.mezzo.internal"));

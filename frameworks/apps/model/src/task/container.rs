@@ -172,6 +172,7 @@ fn network(app: &App, network: &Network, launch: &Launch, ports: &[Port<'_>]) ->
         info.allow_from = app.allowed_clients().as_deref().map(allow_from);
         app.add_segments(&launch.peerings, &mut info);
         info.search_domains.extend(launch.search_domain.clone());
+        info.peers_name = launch.gang.as_ref().and_then(|gang| gang.peers_name.clone());
         info.links
             .extend(app.mezzo.links.iter().map(|(alias, target)| format!("{alias}={target}")));
     }

@@ -74,7 +74,7 @@ fn rejects_settings_that_a_gang_cannot_follow() {
 fn task_gets_the_options_of_torchrun_unless_the_job_sets_them() {
     let app = create(json!({"gpus": 8, "env": {"PET_MASTER_PORT": "1234"}}), &json!({}));
     let hosts = ["a", "b", "c", "d"].map(str::to_owned).to_vec();
-    let gang = Some(GangLaunch { attempt: 3, hosts, token: "secret".to_owned() });
+    let gang = Some(GangLaunch { attempt: 3, hosts, peers_name: None, token: "secret".to_owned() });
     let task = app.task_info(&Launch { index: 2, gang, ..Launch::default() });
 
     let variables = task.command.unwrap().environment.unwrap().variables;
