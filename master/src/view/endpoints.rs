@@ -211,6 +211,9 @@ impl Snapshot {
                     object.field("guarantee", |out| legacy::scalars(out, &quota.guarantees));
                     object.field("limit", |out| legacy::scalars(out, &quota.limits));
                     object.field("consumed", |out| legacy::quantities(out, &usage.consumed()));
+                    if quota.preemptible() {
+                        object.boolean("preemptible", true);
+                    }
                 });
                 object.field("resources", |out| legacy::amounts(out, &usage.held()));
                 object.field("allocated", |out| legacy::amounts(out, &usage.allocated));
