@@ -96,6 +96,16 @@ pub struct Flags {
     #[arg(help_heading = "Apps")]
     pub task_launch_timeout: Duration,
 
+    /// Time for which a gang waits before it reserves resources as they become free.
+    #[arg(long, value_name = "TIME", default_value = "10mins", value_parser = parse_duration)]
+    #[arg(help_heading = "Apps")]
+    pub gang_reserve_after: Duration,
+
+    /// Time after which a gang that has not started frees its reservation, and waits again.
+    #[arg(long, value_name = "TIME", default_value = "1hrs", value_parser = parse_duration)]
+    #[arg(help_heading = "Apps")]
+    pub gang_reserve_for: Duration,
+
     /// Maximum size of the built images of a top-level role and its sub-roles. A layer that several
     /// images share counts once, and copies do not count.
     #[arg(long, value_name = "SIZE", default_value = "20GB", value_parser = parse_size)]

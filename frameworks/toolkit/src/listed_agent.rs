@@ -12,6 +12,8 @@ pub struct ListedAgent {
     pub is_active: bool,
     /// The resources that the agent would have without tasks and dynamic reservations.
     pub capacity: Resources,
+    /// The resources with their current reservations, used or not.
+    pub total: Resources,
     /// The resources that no task uses, including those of outstanding offers.
     pub free: Resources,
     volume_drivers: Vec<v1::VolumeDriverGrant>,
@@ -25,12 +27,14 @@ impl ListedAgent {
         let info = agent.agent_info;
         let agent_id = info.id?;
         let allocated = parse(&agent.allocated_resources).unallocated();
+        let total = parse(&agent.total_resources).non_revocable();
 
         Some(ListedAgent {
             id: AgentId::from(&agent_id),
             is_active: agent.active,
             capacity: parse(&info.resources),
-            free: parse(&agent.total_resources).without(&allocated).non_revocable(),
+            free: total.without(&allocated),
+            total,
             volume_drivers: agent.volume_drivers,
             template: v1::Offer {
                 agent_id,

@@ -72,6 +72,8 @@ pub struct Master<I> {
     pub cpu_guarantee: Option<f64>,
     /// The CPUs that the cluster lacks for all guarantees. They are only reported too.
     pub cpu_deficit: Option<f64>,
+    /// True if the role is reported as preemptible.
+    pub is_preemptible: bool,
     settings: Settings<I>,
     /// The unacknowledged updates of each task that has any, oldest first.
     updates: BTreeMap<String, VecDeque<TaskStatus>>,
@@ -97,6 +99,7 @@ impl<I> Master<I> {
             cpu_limit: None,
             cpu_guarantee: None,
             cpu_deficit: None,
+            is_preemptible: false,
             settings,
             updates: BTreeMap::new(),
             operation_updates: Vec::new(),

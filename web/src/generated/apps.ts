@@ -792,9 +792,16 @@ export type Run = {
   succeeded: number;
   failed: number;
   attempt?: number;
+  variables?: Array<string>;
+  waiting?: RunWait;
 };
 
 export type RunState = "active" | "succeeded" | "failed" | "stopped";
+
+export type RunWait = {
+  place: number;
+  reason: string;
+};
 
 export type ScalingDecision = {
   time: Timestamp;

@@ -12,7 +12,9 @@ pub(crate) struct Agents {
     instances: BTreeMap<AgentId, BTreeSet<InstanceId>>,
     /// The instances by the agents of their [kept places](Instance::kept_place).
     places: BTreeMap<AgentId, BTreeSet<InstanceId>>,
-    /// True if `places` has changed since the last computation of demands.
+    /// The agents on which resources are kept for a waiting gang, with that gang.
+    gang_places: Vec<(AgentId, PathId)>,
+    /// True if the places have changed since the last computation of demands.
     pub have_places_changed: bool,
     drains: BTreeMap<AgentId, Drain>,
 }
@@ -49,6 +51,16 @@ impl Agents {
     pub fn with_foreign_places(&self, app: &PathId) -> impl Iterator<Item = &AgentId> {
         let foreign = self.places.iter().filter(|(_, ids)| ids.iter().any(|id| id.app != *app));
         foreign.map(|(agent, _)| agent)
+    }
+
+    pub fn set_gang_places(&mut self, places: impl IntoIterator<Item = (AgentId, PathId)>) {
+        self.gang_places = places.into_iter().collect();
+        self.have_places_changed = true;
+    }
+
+    /// Returns the agents on which resources are kept for another gang than `job`.
+    pub fn with_foreign_gang(&self, job: &PathId) -> impl Iterator<Item = &AgentId> {
+        self.gang_places.iter().filter(move |(_, gang)| gang != job).map(|(agent, _)| agent)
     }
 
     /// Returns the instances whose latest task was launched on `agent`.

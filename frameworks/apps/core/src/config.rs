@@ -45,6 +45,10 @@ pub struct Config {
     pub launch_timeout: Duration,
     /// Time before an agent's maintenance window from which the agent gets no new instances.
     pub maintenance_lead: Duration,
+    /// Time for which a gang waits before it keeps the resources that become free.
+    pub gang_reserve_after: Duration,
+    /// Time after which a gang gives those resources up, and waits again.
+    pub gang_reserve_for: Duration,
     /// Size of all records above which apps cannot be created or grow. It must leave room in the
     /// masters' store for the instances that have yet to start. The tenants get
     /// [shares](mezzo_limits::Shares) of this size.
@@ -92,6 +96,8 @@ impl Default for Config {
             versions_max: 50,
             launch_timeout: Duration::from_secs(300),
             maintenance_lead: Duration::from_secs(300),
+            gang_reserve_after: Duration::from_secs(600),
+            gang_reserve_for: Duration::from_secs(3600),
             stored_bytes_max: 200 << 20,
             batch_bytes_max: 4 << 20,
             image_bytes_max: 20 << 30,

@@ -76,6 +76,8 @@ pub(crate) struct Context {
     pub needs_inventory: bool,
     /// True if the shell must be asked for the usage of quotas.
     pub needs_quotas: bool,
+    /// True if the shell must be asked for the master's agents.
+    pub needs_listing: bool,
     pub quotas: QuotaReading,
     /// Size of the launches of the current round, by role.
     pub launch_bytes: Budget<String>,
@@ -123,6 +125,7 @@ impl Context {
             ended_endpoints: BTreeSet::new(),
             needs_inventory: false,
             needs_quotas: false,
+            needs_listing: false,
             quotas: QuotaReading::default(),
             launch_bytes: launch_budget(),
             timers: Timers::default(),
@@ -298,6 +301,9 @@ impl Context {
         }
         if std::mem::take(&mut self.needs_quotas) && self.is_subscribed() {
             return Some(Effect::ReadQuotas);
+        }
+        if std::mem::take(&mut self.needs_listing) && self.is_subscribed() {
+            return Some(Effect::ReadListing);
         }
 
         if let Some(effect) = self.images.poll_effect() {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use mezzo_apps_model::api::{RunCommand, StartTransfer};
+use mezzo_apps_model::api::{RunCommand, StartRun, StartTransfer};
 use mezzo_apps_model::built::{BuildTaskId, KeptImage};
 use mezzo_apps_model::routing::RouterSettings;
 use mezzo_apps_model::{App, Definitions, Direction, PathId, Timestamp};
@@ -45,6 +45,8 @@ pub enum Input {
     Inventory(Box<v1::master::response::GetState>),
     /// The answer to [`Effect::ReadQuotas`]. It must be newer than all earlier inputs.
     Quotas(Quotas),
+    /// The answer to [`Effect::ReadListing`].
+    Listing(Arc<Listing>),
     /// The answer to [`Effect::ReadRequests`].
     Requests(PathId, RequestLoad),
     /// The answer to [`Effect::ReadUsage`], without the agents that did not answer.
@@ -143,8 +145,8 @@ pub enum Command {
     Promote(PathId),
     /// Moves instances from crowded agents to agents with fewer instances of the app.
     Rebalance(PathId),
-    /// Starts a run of a job.
-    StartRun(PathId),
+    /// Starts a run of a job, or adds the run to the job's queue.
+    StartRun(PathId, StartRun),
     /// Reports that the client of a [`Change::Run`] or a [`Change::Transfer`] is still there.
     KeepAlive(PathId),
     /// Removes the job of a successful transfer. An imported volume becomes current.
@@ -157,6 +159,8 @@ pub enum Command {
     ConfirmCopy(String),
     /// Ends the operation with this id. Before its switch, the apps continue on their old volumes.
     CancelOperation(String),
+    /// Stops the run of a job that has this number.
+    StopRun(PathId, u64),
     /// Stops the active runs of a job.
     StopRuns(PathId),
     /// Lets only a role and its sub-roles add routes for a TCP port, or in a domain and its
@@ -200,6 +204,9 @@ pub enum Effect {
     /// Asks the master for the quota limits and their usage. The scheduler asks again if no
     /// [`Input::Quotas`] follows.
     ReadQuotas,
+    /// Asks the master for its agents and quotas, to find room for gangs. The scheduler asks again
+    /// if no [`Input::Listing`] follows.
+    ReadListing,
     /// Asks for the routers' view of an autoscaled app that is awake.
     ReadRequests(PathId),
     /// Asks agents for the counters of their tasks. The answer may follow in a later round, or

@@ -16,6 +16,8 @@
 //! | `chronicle` | None; words the changes and failures for the [journal](mezzo_journal) |
 //! | `autoscaler` | The recent load of one app; chooses its number of instances |
 //! | `queue` | Apps that wait for offers |
+//! | `run_queue` | The waiting runs of gangs; lets the gangs of a role start in order |
+//! | `gang_reservation` | The resources that are kept for the gang that has waited longest |
 //! | `quota` | None; finds the limit that blocks a launch |
 //! | `agents` | Instances by agent, and drains |
 //! | `missing_agents` | Agents whose return ends an outage |
@@ -47,6 +49,7 @@ mod context;
 mod deployments;
 mod error;
 mod event;
+mod gang_reservation;
 mod index;
 mod instance;
 mod io;
@@ -65,6 +68,7 @@ mod request;
 mod reservation_id;
 mod retired_reservations;
 mod rooms;
+mod run_queue;
 mod scheduler;
 mod sets;
 mod store;

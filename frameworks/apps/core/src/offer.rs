@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use mezzo_apps_model::{App, PathId};
 use mezzo_proto::v1;
-use mezzo_toolkit::{AgentProfile, Allocation, Demand, ListedAgent, Mismatch, OfferPool};
+use mezzo_toolkit::{AgentProfile, Allocation, Demand, ListedAgent, Mismatch, OfferPool, Owner};
 use mezzo_types::{Resources, Scalar};
 
 use crate::context::Context;
@@ -32,6 +32,8 @@ pub(crate) struct Offer {
     message: Arc<v1::Offer>,
     pool: OfferPool,
     owners: Vec<InstanceId>,
+    /// The labels of the offered reservation for the gangs of the offer's role.
+    gang_owner: Option<Owner>,
     /// The volumes of projects with which the offer has arrived.
     volumes: BTreeSet<VolumeId>,
     /// The resources that only the replacements of these apps may use.
@@ -58,12 +60,20 @@ impl Offer {
         let volumes =
             cx.volumes.observe(pool.agent(), pool.remaining().iter(), &cx.engine, &mut cx.store);
 
-        let owners = cx.engine.reservations_in(&pool).into_iter().filter_map(|id| match id {
-            ReservationId::Instance(id) => Some(id),
-            ReservationId::Volume(_) | ReservationId::Room(_) => None,
-        });
+        let mut owners = Vec::new();
+        let mut gang_owner = None;
+        for id in cx.engine.reservations_in(&pool) {
+            match &id {
+                ReservationId::Instance(instance) => owners.push(instance.clone()),
+                // An offer also has the reservations of its role's ancestors.
+                ReservationId::Gang(role) if role == pool.role() => {
+                    gang_owner = Some(cx.engine.labels(&id));
+                }
+                ReservationId::Volume(_) | ReservationId::Room(_) | ReservationId::Gang(_) => {}
+            }
+        }
 
-        Offer { owners: owners.collect(), volumes, reservations, ..Offer::new(message, pool) }
+        Offer { owners, gang_owner, volumes, reservations, ..Offer::new(message, pool) }
     }
 
     /// Returns the offer that an agent would make to `role` if `resources` were free. It serves
@@ -80,6 +90,7 @@ impl Offer {
             message: Arc::new(message),
             pool,
             owners: Vec::new(),
+            gang_owner: None,
             volumes: BTreeSet::new(),
             kept: Vec::new(),
             launches: 0,
@@ -109,6 +120,10 @@ impl Offer {
 
     pub fn has_volume(&self, id: &VolumeId) -> bool {
         self.volumes.contains(id)
+    }
+
+    pub fn has_gang_reservation(&self) -> bool {
+        self.gang_owner.is_some()
     }
 
     pub fn pool(&self) -> &OfferPool {
@@ -196,6 +211,14 @@ impl Offer {
     /// Takes the resources for a task that belongs to no instance.
     pub fn take_free(&mut self, demand: &Demand) -> Result<Allocation, Vec<Mismatch>> {
         self.pool.take(demand)
+    }
+
+    /// Takes the resources for a task of a gang, beginning with the reservation for gangs.
+    pub fn take_for_gang(&mut self, demand: &Demand) -> Result<Allocation, Vec<Mismatch>> {
+        match &self.gang_owner {
+            Some(owner) => self.pool.take_reserved(demand, owner),
+            None => self.pool.take(demand),
+        }
     }
 
     /// Takes the reservation of an instance, enlarged to `demand`. Returns `None` if a volume must

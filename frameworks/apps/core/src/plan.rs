@@ -173,6 +173,16 @@ impl Plan {
         self.missing_image.as_ref().map_or(Ok(()), |missing| Err(missing.refusal()))
     }
 
+    /// Returns the gangs that are new, or get other tasks or another size.
+    pub fn changed_gangs(&self) -> impl Iterator<Item = &App> {
+        self.apps.values().filter_map(|transition| {
+            let new = transition.new.as_deref()?;
+            let old_size = transition.old.as_deref().and_then(App::gang).map(|gang| gang.size);
+            let is_resized = old_size != Some(new.gang()?.size);
+            (is_resized || !transition.keeps_release()).then_some(new)
+        })
+    }
+
     /// Returns the part of the plan that concerns the selected apps.
     pub(crate) fn only(&self, is_selected: impl Fn(&PathId) -> bool) -> Plan {
         let mut plan = self.clone();

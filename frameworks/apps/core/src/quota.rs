@@ -6,6 +6,7 @@ use std::fmt;
 use std::time::Duration;
 
 use mezzo_apps_model::PathId;
+use mezzo_toolkit::Demand;
 use mezzo_types::{Now, Quantities, ResourceName, Scalar, role_and_ancestors};
 
 /// Time from a change of an app's need to the next check. Most instances have started by then.
@@ -25,6 +26,8 @@ pub struct QuotaUsage {
     pub guarantees: BTreeMap<String, f64>,
     /// The resources of tasks, executors and reservations, without offers.
     pub consumed: BTreeMap<String, f64>,
+    /// True if the master may evict the tasks of the role and its sub-roles.
+    pub is_preemptible: bool,
 }
 
 /// The quotas of the cluster.
@@ -75,6 +78,41 @@ impl Quotas {
             }
         }
         None
+    }
+
+    /// Returns whether the unused part of a guarantee that `role` does not share with `rival`
+    /// covers a resource of `needed`.
+    pub(crate) fn guarantees_against(&self, role: &str, rival: &str, needed: &Quantities) -> bool {
+        let is_own = |role: &&str| role_and_ancestors(rival).all(|other| other != *role);
+        let own = role_and_ancestors(role).filter(is_own);
+        own.filter_map(|role| self.roles.get(role)).any(|usage| {
+            needed.iter().any(|(resource, needed)| {
+                let consumed = amount(&usage.consumed, resource).unwrap_or_default();
+                let guarantee = amount(&usage.guarantees, resource).unwrap_or_default();
+                consumed.saturating_add(needed) <= guarantee
+            })
+        })
+    }
+
+    pub(crate) fn is_preemptible(&self, role: &str) -> bool {
+        let mut usages = role_and_ancestors(role).filter_map(|role| self.roles.get(role));
+        usages.any(|usage| usage.is_preemptible)
+    }
+
+    /// Returns the quotas of `role` and its ancestors, as if these roles used only `consumed`.
+    pub(crate) fn with_consumption(
+        &self,
+        role: &str,
+        consumed: &BTreeMap<String, Quantities>,
+    ) -> Quotas {
+        let mut quotas = Quotas::default();
+        for role in role_and_ancestors(role) {
+            let Some(usage) = self.roles.get(role) else { continue };
+            let amounts = consumed.get(role).into_iter().flat_map(Quantities::iter);
+            let consumed = amounts.map(|(name, used)| (name.to_string(), used.to_f64())).collect();
+            quotas.roles.insert(role.to_owned(), QuotaUsage { consumed, ..usage.clone() });
+        }
+        quotas
     }
 }
 
@@ -147,6 +185,25 @@ impl Shortage {
     pub fn resource(&self) -> &ResourceName {
         &self.resource
     }
+
+    /// Describes the limit, with its role and amounts only if the caller may view that role.
+    pub fn describe(&self, may_view_role: &dyn Fn(&str) -> bool) -> String {
+        if may_view_role(&self.role) {
+            self.to_string()
+        } else {
+            format!("a quota limit for {} leaves no room", self.resource)
+        }
+    }
+}
+
+/// Returns the resources of `count` tasks.
+pub(crate) fn quantities_of(task: &Demand, count: u32) -> Quantities {
+    let task = task.quantities();
+    let mut sum = Quantities::new();
+    for _ in 0..count {
+        sum.add_all(&task);
+    }
+    sum
 }
 
 fn amount(amounts: &BTreeMap<String, f64>, resource: &ResourceName) -> Option<Scalar> {

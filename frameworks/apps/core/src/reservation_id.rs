@@ -9,6 +9,9 @@ use serde::{Deserialize, Serialize};
 use crate::rooms::RoomId;
 use crate::{InstanceId, VolumeId};
 
+/// The start of the label of a reservation for gangs. No other id contains ':' there.
+const GANG_PREFIX: &str = "gang:";
+
 /// A reservation, or one volume of a reservation.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
@@ -16,6 +19,8 @@ pub(crate) enum ReservationId {
     Instance(InstanceId),
     Volume(VolumeId),
     Room(RoomId),
+    /// The resources that are kept for the waiting gang of this role.
+    Gang(String),
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -24,11 +29,13 @@ pub(crate) struct InvalidReservationId;
 
 impl ReservationId {
     /// Returns the app or the project that the reservation belongs to.
-    pub fn owner(&self) -> &PathId {
+    pub fn owner(&self) -> PathId {
         match self {
-            ReservationId::Instance(id) => &id.app,
-            ReservationId::Volume(id) => id.project(),
-            ReservationId::Room(id) => &id.project,
+            ReservationId::Instance(id) => id.app.clone(),
+            ReservationId::Volume(id) => id.project().clone(),
+            ReservationId::Room(id) => id.project.clone(),
+            // It holds no data, so the hold of a job must not keep it.
+            ReservationId::Gang(_) => PathId::root(),
         }
     }
 }
@@ -57,6 +64,7 @@ impl fmt::Display for ReservationId {
             ReservationId::Instance(id) => id.fmt(formatter),
             ReservationId::Volume(id) => id.fmt(formatter),
             ReservationId::Room(id) => id.fmt(formatter),
+            ReservationId::Gang(role) => write!(formatter, "{GANG_PREFIX}{role}"),
         }
     }
 }
@@ -65,6 +73,9 @@ impl FromStr for ReservationId {
     type Err = InvalidReservationId;
 
     fn from_str(text: &str) -> Result<ReservationId, Self::Err> {
+        if let Some(role) = text.strip_prefix(GANG_PREFIX) {
+            return Ok(ReservationId::Gang(role.to_owned()));
+        }
         if let Ok(id) = text.parse() {
             return Ok(ReservationId::Volume(id));
         }

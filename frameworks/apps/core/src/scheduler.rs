@@ -34,6 +34,7 @@ use crate::catalog::VersionCache;
 use crate::chronicle::{changes, failures};
 use crate::context::{Context, Engine};
 use crate::deployments::Deployments;
+use crate::gang_reservation::GangReservation;
 use crate::instance::condition_of;
 use crate::last_restore::LastRestore;
 use crate::offer::Offer;
@@ -42,6 +43,7 @@ use crate::plan::{Basis, CarryOver, Draft};
 use crate::project_volumes::ProjectVolumes;
 use crate::projects::Projects;
 use crate::queue::Queue;
+use crate::run_queue::{RunQueue, WaitingRuns};
 use crate::sets::{self, Sets};
 use crate::store::{Store, Table};
 use crate::timers::Timer;
@@ -49,8 +51,8 @@ use crate::volume_history::VolumeHistories;
 use crate::workload::{CommitAnswer, Progress, Workload};
 use crate::workloads::Workloads;
 use crate::{
-    Catalog, Config, Effect, Event, ImageAgents, Input, InstanceId, RestoreError, Violation, calls,
-    retired_reservations, transfers, volume_deletions,
+    Catalog, Config, Effect, Event, ImageAgents, Input, InstanceId, Listing, RestoreError,
+    Violation, calls, retired_reservations, transfers, volume_deletions,
 };
 
 /// The state of the leading scheduler.
@@ -60,6 +62,8 @@ pub struct Scheduler {
     projects: Projects,
     workloads: Workloads,
     queue: Queue,
+    run_queue: RunQueue,
+    gang_reservation: GangReservation,
     sets: Sets,
     operations: Operations,
     measured: Measured,
@@ -114,6 +118,8 @@ impl Scheduler {
             projects: Projects::restore(&mut snapshot, &catalog, &mut cx.store),
             catalog,
             queue: Queue::default(),
+            run_queue: RunQueue::default(),
+            gang_reservation: GangReservation::restore(&mut snapshot, from_backup, &mut cx),
             sets: Sets::restore(&mut cx),
             operations: Operations::restore(&mut snapshot, &mut cx),
             measured: Measured::default(),
@@ -182,6 +188,7 @@ impl Scheduler {
             }
             Input::Inventory(state) => self.take_inventory(*state),
             Input::Quotas(quotas) => self.check_quotas(quotas),
+            Input::Listing(listing) => self.survey_gangs(&listing),
             Input::Requests(id, load) => self.apply_requests(&id, load),
             Input::Usage(usage) => self.apply_usage(&usage),
             Input::Disks(reading) => self.cx.growth.observe(now, reading, &mut self.cx.volumes),
@@ -285,6 +292,9 @@ impl Scheduler {
             }
 
             let Some(id) = self.workloads.pop_changed(&mut self.cx) else {
+                if self.review_gangs() {
+                    continue;
+                }
                 if self.sets.review(&mut self.workloads, &mut self.cx) {
                     continue;
                 }
@@ -317,6 +327,11 @@ impl Scheduler {
             // An app that waits for its image must neither get offers nor evict tasks.
             let need = need.filter(|need| cx.images.view().knows_all(&need.app));
 
+            let job = self.workloads.get(&id);
+            let waiting = job.and_then(|job| WaitingRuns::of(cx.now, job, need.as_ref()));
+            self.run_queue.set(cx.now, &id, waiting);
+            let need = if self.run_queue.predecessor(&id).is_some() { None } else { need };
+
             cx.writers.set_awaited(&id, self.workloads.get(&id).and_then(Workload::awaited_writer));
             self.queue.set(&id, need, cx);
             transfers::review(&id, &self.catalog, &mut self.workloads, cx);
@@ -333,6 +348,23 @@ impl Scheduler {
             self.review_outage(&id);
             self.review_images(&id);
         }
+    }
+
+    /// Follows the changes of the run queue. Returns whether a job must be examined again.
+    fn review_gangs(&mut self) -> bool {
+        let Some(id) = self.run_queue.pop_woken() else {
+            self.gang_reservation.review(&self.run_queue, &mut self.cx);
+            return false;
+        };
+        GangReservation::await_overdue(&id, &self.run_queue, &mut self.cx);
+        self.workloads.change(&id, |_| ());
+        true
+    }
+
+    fn survey_gangs(&mut self, listing: &Listing) {
+        let Scheduler { workloads, run_queue, gang_reservation, cx, .. } = self;
+        gang_reservation.survey(listing, run_queue, workloads, cx);
+        self.review_precedence();
     }
 
     fn review_closed_releases(&mut self) {
@@ -491,7 +523,12 @@ impl Scheduler {
             Timer::NewVolume(id) => sets::end_creation(&id, cx),
             Timer::Operations(owner) => self.operations.handle_timeout(owner, cx),
             Timer::Backups(owner) => self.operations.handle_schedule(owner),
-            Timer::Quotas => self.ask_for_quotas(),
+            Timer::GangReservation => self.gang_reservation.expire(&mut self.run_queue, cx),
+            Timer::GangSurvey => self.gang_reservation.ask_for_survey(&self.run_queue, cx),
+            Timer::Quotas => {
+                self.review_precedence();
+                self.ask_for_quotas();
+            }
             Timer::Requests => self.ask_for_requests(),
             Timer::Usage => self.ask_for_usage(),
         }
@@ -529,7 +566,8 @@ impl Scheduler {
         }
         self.settle();
 
-        let Scheduler { catalog, workloads, queue, sets, operations, cx, .. } = self;
+        let Scheduler { catalog, workloads, queue, gang_reservation, sets, operations, cx, .. } =
+            self;
         let mut by_role: BTreeMap<String, Vec<Offer>> = BTreeMap::new();
         for message in messages {
             let mut offer = Offer::receive(message, cx);
@@ -548,16 +586,21 @@ impl Scheduler {
         // The rooms follow their volumes if an agent has a new id.
         sets.review(workloads, cx);
         for (role, mut offers) in by_role {
+            gang_reservation.free_surplus(&role, &mut offers, cx);
             sets.use_offers(&role, &mut offers, workloads, cx);
             retired_reservations::use_offers(&role, &mut offers, cx);
             operations.use_offers(&role, &mut offers, &mut Parts { sets, workloads, cx });
             queue.for_each_due(&role, |need, statistics| {
                 let group = need.app.id.top_level_group().and_then(|id| catalog.group(&id));
                 let enforce_role = group.is_some_and(|group| group.settings.enforce_role);
-                workloads.change(&need.app.id, |workload| {
-                    workload.launch(need, enforce_role, &mut offers, statistics, cx);
-                });
+                if gang_reservation.hide_from(&need.app, statistics, &mut offers, cx) {
+                    workloads.change(&need.app.id, |workload| {
+                        workload.launch(need, enforce_role, &mut offers, statistics, cx);
+                    });
+                    gang_reservation.reveal(&mut offers);
+                }
             });
+            gang_reservation.enlarge(&role, &mut offers, workloads, cx);
             for offer in offers {
                 offer.answer(cx);
             }

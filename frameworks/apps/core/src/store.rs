@@ -57,6 +57,8 @@ pub(crate) enum Table {
     RetiredReservations,
     CheckedAgents,
     Images,
+    GangHolder,
+    GangSites,
 }
 
 impl Table {
@@ -89,6 +91,8 @@ impl Table {
             Table::RetiredReservations => "retired",
             Table::CheckedAgents => "checked",
             Table::Images => "image",
+            Table::GangHolder => "gang",
+            Table::GangSites => "sites",
         };
         format!("{table}:{name}")
     }

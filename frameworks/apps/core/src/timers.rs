@@ -29,6 +29,10 @@ pub(crate) enum Timer {
     Operations(PathId),
     /// The next comparison of the sets of a project or app with their schedules.
     Backups(PathId),
+    /// The end of the time for which a gang may keep resources.
+    GangReservation,
+    /// The next comparison of the waiting gangs with the master's agents.
+    GangSurvey,
     /// The next check of the quota limits.
     Quotas,
     /// The next measurement of autoscaled apps by the routers.

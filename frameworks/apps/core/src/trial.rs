@@ -8,7 +8,9 @@
 //!
 //! Real offers arrive in another order, so a tight fit on several agents may still end in a wait.
 
+mod app_usage;
 mod findings;
+mod gang;
 mod listing;
 mod misfit;
 mod service;
@@ -20,7 +22,9 @@ use mezzo_apps_model::{App, PathId};
 use mezzo_toolkit::{ListedAgent, Mismatch};
 use mezzo_types::{AgentId, NetworkMode, Quantities, Resources};
 
+pub(crate) use app_usage::AppUsage;
 use findings::{Cause, Findings};
+pub(crate) use gang::{GangMisfit, GangTrial, Places};
 pub use listing::Listing;
 use misfit::{Closest, Misfit};
 pub(crate) use service::Service;
@@ -306,7 +310,7 @@ impl<'a> Trial<'a> {
 
         if pass == Pass::Empty {
             misfits.retain(|misfit| !matches!(misfit.mismatch, Mismatch::Problem { .. }));
-        } else if !self.is_available(agent) {
+        } else if !is_available(agent, self.cx) {
             misfits.push(Misfit::new(step.app, UNAVAILABLE));
         } else if misfits.is_empty()
             && let Some(creation) = &step.creation
@@ -330,15 +334,15 @@ impl<'a> Trial<'a> {
         mismatches
     }
 
-    fn is_available(&self, agent: &ListedAgent) -> bool {
-        let condition = self.cx.engine.conditions().get(&agent.id);
-        agent.is_active && condition.suspicion.is_none() && !self.cx.is_evacuating(&agent.id)
-    }
-
     fn report(&mut self, step: &Step, failure: Failure, pass: Pass) {
         match failure {
             Failure::Blocked(cause) => self.findings.add(step, cause, pass == Pass::Empty),
             Failure::OutOfChecks => self.findings.is_incomplete = true,
         }
     }
+}
+
+fn is_available(agent: &ListedAgent, cx: &Context) -> bool {
+    let condition = cx.engine.conditions().get(&agent.id);
+    agent.is_active && condition.suspicion.is_none() && !cx.is_evacuating(&agent.id)
 }

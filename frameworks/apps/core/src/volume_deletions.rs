@@ -21,7 +21,7 @@ struct Record {
 pub(crate) fn restore(snapshot: &mut Snapshot, cx: &mut Context) {
     for Record { id, role, agent } in snapshot.read(Table::VolumeDeletions) {
         charge(&id, cx);
-        let owner = id.owner().clone();
+        let owner = id.owner();
         cx.engine.delete(id, Deletion { owner, role, agent: agent.into() });
     }
 }
@@ -43,7 +43,7 @@ pub(crate) fn request_for_volume(id: &VolumeId, cx: &mut Context) {
 }
 
 fn add(id: &ReservationId, role: String, agent: AgentId, cx: &mut Context) {
-    let deletion = Deletion { owner: id.owner().clone(), role, agent };
+    let deletion = Deletion { owner: id.owner(), role, agent };
     if let Some(evicted) = cx.engine.delete(id.clone(), deletion) {
         save(&evicted, cx);
     }

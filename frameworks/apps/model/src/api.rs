@@ -54,8 +54,8 @@
 //! | `POST /adopt/ID` with [`Adopt`] | [`Plan`] |
 //! | `DELETE /held/ID` | 204; kills the tasks of an app without a definition |
 //! | `GET /runs/ID` | List of [`Run`], oldest first |
-//! | `POST /runs/ID` | [`Run`] that was started |
-//! | `DELETE /runs/ID` | 204; stops the active runs |
+//! | `POST /runs/ID`, optionally with [`StartRun`] | [`Run`] that was started or queued |
+//! | `DELETE /runs/ID[?run=NUMBER]` | 204; stops the active runs, or only that run |
 //! | `GET /domains` | List of [`Domain`] |
 //! | `PUT /domains/NAME?role=ROLE[&force=true]` | [`Domain`] that now belongs to the role |
 //! | `DELETE /domains/NAME[?force=true]` | 204; ends the assignment |
@@ -788,6 +788,24 @@ pub struct Cause {
     pub remedy: Option<String>,
 }
 
+/// A request to start a run of a job.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct StartRun {
+    /// Variables for the tasks of this run. They replace the job's variables of the same names.
+    pub env: BTreeMap<String, String>,
+}
+
+/// The place of a run that waits.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub struct RunWait {
+    /// Counts from 1. The gangs of a role share one queue; any other job has its own queue.
+    pub place: u32,
+    /// A phrase such as `waits for the end of run 3`.
+    pub reason: String,
+}
+
 /// A run of a job.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(ts_rs::TS))]
@@ -806,6 +824,14 @@ pub struct Run {
     #[serde(default, skip_serializing_if = "is_zero")]
     #[cfg_attr(test, ts(as = "Option<_>", optional))]
     pub attempt: u32,
+    /// The names of the run's own variables.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[cfg_attr(test, ts(as = "Option<_>", optional))]
+    pub variables: Vec<String>,
+    /// Set while an active run waits for its turn, or its gang waits for resources.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, ts(optional))]
+    pub waiting: Option<RunWait>,
 }
 
 fn is_zero(number: &u32) -> bool {

@@ -53,6 +53,7 @@ mod project_volume;
 mod release;
 mod route;
 pub mod routing;
+mod run_variables;
 mod secrets;
 mod segments;
 mod spare;

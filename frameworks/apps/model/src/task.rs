@@ -41,6 +41,8 @@ pub struct Launch {
     pub run: Option<u64>,
     /// The attempt, if the app is a gang. `index` is then the rank.
     pub gang: Option<GangLaunch>,
+    /// The variables of that run, which take precedence over the app's variables.
+    pub variables: BTreeMap<String, String>,
     /// `enforceRole` of the app's top-level group.
     pub enforce_role: bool,
     /// The domain of short names on the cluster network.

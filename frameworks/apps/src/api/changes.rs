@@ -110,6 +110,12 @@ pub(super) fn plan_with_secrets(
         }
     }
 
+    if !restores {
+        for gang in plan.changed_gangs() {
+            try_gang(state, call, gang)?;
+        }
+    }
+
     plan.check_images()?;
     if !plan.image_query.is_empty() {
         return Err(ApiError::ImagesNeeded(plan.image_query));
@@ -140,6 +146,20 @@ pub(super) fn try_out(
             plan.warnings
                 .push(format!("could not check that the apps can start: {}", chain(error)));
         }
+    }
+    Ok(())
+}
+
+/// Refuses a gang that could not start even on the empty cluster.
+pub(super) fn try_gang(state: &State, call: &Call, app: &App) -> Result<(), ApiError> {
+    if app.gang().is_none() {
+        return Ok(());
+    }
+
+    // Without the master's answer, the gang waits, and a later trial explains why.
+    if let Ok(listing) = call.listing.as_ref().ok_or(ApiError::ListingNeeded)? {
+        let may_view = |role: &str| call.caller.may(Action::GetQuotas, Some(role));
+        state.core.try_gang(app, listing, &may_view)?;
     }
     Ok(())
 }

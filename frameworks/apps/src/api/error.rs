@@ -219,6 +219,7 @@ fn core_status(error: &Error) -> StatusCode {
         | Error::ReturnConflict { .. }
         | Error::ReleaseIsGone(..)
         | Error::NotAJob(_)
+        | Error::InactiveRun(..)
         | Error::TooManyRuns(_) => StatusCode::CONFLICT,
         Error::TooManyDeployments(_) => StatusCode::FORBIDDEN,
         Error::Invalid(_)

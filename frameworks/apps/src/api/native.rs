@@ -329,14 +329,19 @@ pub(super) fn pinned(state: &State, call: &Call) -> Reply {
 }
 
 pub(super) fn runs(state: &State, call: &Call) -> Reply {
-    Ok(response::json(&state.core.runs(&call.visible_app(state)?.id)))
+    let job = call.visible_app(state)?;
+    Ok(response::json(&state.core.run_statuses(state.now(), job, |id| call.caller.may_view(id))))
 }
 
 pub(super) fn start_run(state: &mut State, call: &mut Call) -> Reply {
+    let request: Option<api::StartRun> = serde_json::from_value(call.take_optional_body()?)?;
     let job = call.managed_app(state)?;
     changes::check_run(state, call, &job)?;
-    call.execute(state, Command::StartRun(job.id.clone()))?;
-    Ok(response::json(&state.core.runs(&job.id).last()))
+    changes::try_gang(state, call, &job)?;
+
+    call.execute(state, Command::StartRun(job.id.clone(), request.unwrap_or_default()))?;
+    let runs = state.core.run_statuses(state.now(), &job, |id| call.caller.may_view(id));
+    Ok(response::json(&runs.last()))
 }
 
 pub(super) fn run_command(state: &mut State, call: &mut Call) -> Reply {
@@ -358,6 +363,13 @@ pub(super) fn keep_alive(state: &mut State, call: &Call) -> Reply {
 
 pub(super) fn stop_runs(state: &mut State, call: &mut Call) -> Reply {
     let job = call.managed_app(state)?;
-    call.execute(state, Command::StopRuns(job.id.clone()))?;
+    let command = match call.parameter("run") {
+        Some(text) => {
+            let rule = |_| Invalid::at("/run", format!("'{text}' is not the number of a run"));
+            Command::StopRun(job.id.clone(), text.parse().map_err(rule)?)
+        }
+        None => Command::StopRuns(job.id.clone()),
+    };
+    call.execute(state, command)?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }

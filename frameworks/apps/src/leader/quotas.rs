@@ -39,6 +39,8 @@ struct Quota {
     guarantee: BTreeMap<String, f64>,
     limit: BTreeMap<String, f64>,
     consumed: BTreeMap<String, f64>,
+    #[serde(default)]
+    preemptible: bool,
 }
 
 /// Returns the usage of the roles that the scheduler may view.
@@ -49,8 +51,9 @@ pub(crate) async fn read(master: &Master) -> Result<Quotas, QuotaError> {
 
     let mut roles = BTreeMap::new();
     for Role { name, quota } in answer.roles {
-        let Quota { guarantee, limit, consumed } = quota;
-        roles.insert(name, QuotaUsage { limits: limit, guarantees: guarantee, consumed });
+        let Quota { guarantee: guarantees, limit: limits, consumed, preemptible } = quota;
+        let usage = QuotaUsage { limits, guarantees, consumed, is_preemptible: preemptible };
+        roles.insert(name, usage);
     }
     Ok(Quotas { roles, deficit: answer.guarantee_deficit })
 }

@@ -102,6 +102,8 @@ impl State {
             image_bytes_max: flags.image_storage_per_role.try_into().unwrap_or(usize::MAX),
             launch_timeout: flags.task_launch_timeout,
             token_key: uuid::Uuid::new_v4().into_bytes(),
+            gang_reserve_after: flags.gang_reserve_after,
+            gang_reserve_for: flags.gang_reserve_for,
             ..Config::default()
         };
         let settings = Settings {
@@ -221,6 +223,17 @@ impl State {
         self.background.start(term, async move {
             let result = pulls::download(&master, &pull).await;
             Some(Input::Pulled(pull, result))
+        });
+    }
+
+    pub(super) fn read_listing(&mut self, term: &Term) {
+        let node = Arc::clone(&self.node);
+        let master = term.master.clone();
+        self.background.start(term, async move {
+            let listing = node.listings.get(&master).await.inspect_err(|error| {
+                tracing::warn!(error = %chain(error), "could not list the agents for the gangs");
+            });
+            listing.ok().map(Input::Listing)
         });
     }
 

@@ -126,7 +126,7 @@ impl AppApi<'_> {
         match command {
             Command::Adopt(id) => holds.note_adoption(id.as_str()),
             Command::Discard(id) | Command::StopRuns(id) => holds.allow_kills(id.as_str()),
-            Command::StartRun(id) => self.world.rules.releases.note_run(&id),
+            Command::StartRun(id, _) => self.world.rules.releases.note_run(&id),
             _ => {}
         }
         Ok(())

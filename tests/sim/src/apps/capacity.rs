@@ -79,7 +79,9 @@ impl<'a> Capacity<'a> {
                 amounts.iter().map(|(name, amount)| (name.clone(), amount.value)).collect()
             });
             let consumed = [("cpus".to_owned(), self.consumed(role) as f64 / 1000.0)].into();
-            usage.roles.insert(role.clone(), QuotaUsage { limits, guarantees, consumed });
+            let is_preemptible = quota.preemptible();
+            let quota = QuotaUsage { limits, guarantees, consumed, is_preemptible };
+            usage.roles.insert(role.clone(), quota);
         }
 
         let deficit = self.owed() - self.free_by_agent().sum::<i64>();

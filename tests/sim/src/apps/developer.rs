@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use mezzo_agent_container::CommandExit;
 use mezzo_apps_core::{Change, Command, Error, Input, Instance, Scheduler};
-use mezzo_apps_model::api::{ApplyMode, VolumeState};
+use mezzo_apps_model::api::{ApplyMode, StartRun, VolumeState};
 use mezzo_apps_model::{App, Definitions, PathId};
 use serde_json::{Value, json};
 
@@ -170,7 +170,7 @@ impl Developer {
             AppAction::Replace => api.execute(Command::Replace { app: id, index: instance?.index }),
             AppAction::Rebalance => api.execute(Command::Rebalance(id)),
             AppAction::ResetDelay => api.execute(Command::ResetDelay(id)),
-            AppAction::StartRun => api.execute(Command::StartRun(id)),
+            AppAction::StartRun => api.execute(Command::StartRun(id, StartRun::default())),
             AppAction::StopRuns => api.execute(Command::StopRuns(id)),
             AppAction::Adopt => api.execute(Command::Adopt(id)),
             AppAction::Discard => api.execute(Command::Discard(id)),

@@ -182,6 +182,12 @@ fn poll_apps(core: &mut apps::Scheduler, world: &mut World) -> Option<Effect> {
                 let Some(parts) = world.leader_parts() else { continue };
                 core.handle(now, Input::Inventory(Box::new(parts.inventory().state())));
             }
+            apps::Effect::ReadListing => {
+                let quotas = Capacity::new(world).quota_usage();
+                let Some(parts) = world.leader_parts() else { continue };
+                let agents = parts.inventory().state().get_agents.unwrap_or_default();
+                core.handle(now, Input::Listing(apps::Listing::new(agents, quotas).into()));
+            }
             apps::Effect::ReadRequests(id) => {
                 let routed = core.instances(&id).filter(|instance| instance.is_routed()).count();
                 world.note(format_args!("the routers report on {routed} instances of {id}"));

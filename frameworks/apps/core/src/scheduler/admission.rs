@@ -3,11 +3,11 @@
 
 use std::collections::BTreeMap;
 
-use mezzo_apps_model::{App, PathId};
+use mezzo_apps_model::{App, Invalid, PathId};
 
 use super::Scheduler;
 use crate::store::encode;
-use crate::trial::{Service, Trial};
+use crate::trial::{GangTrial, Service, Trial};
 use crate::{Claim, Error, Listing, Plan, Transition, tenant};
 
 /// Estimated size of a record, without the definition that it may contain.
@@ -36,6 +36,28 @@ impl Scheduler {
 
         plan.warnings.extend(findings.judge(accepts_wait, may_view_role)?);
         Ok(())
+    }
+
+    /// Checks that all tasks of a gang would fit into the agents and quota limits of `listing`, if
+    /// no other task ran. Any other app passes.
+    ///
+    /// # Errors
+    /// The gang can never start.
+    pub fn try_gang(
+        &self,
+        app: &App,
+        listing: &Listing,
+        may_view_role: &dyn Fn(&str) -> bool,
+    ) -> Result<(), Error> {
+        let Some(trial) = GangTrial::new(app, listing, &self.cx) else { return Ok(()) };
+        let Err(misfit) = trial.check_empty_cluster() else { return Ok(()) };
+
+        let cause = misfit.describe(may_view_role);
+        let message =
+            format!("cannot start even on the empty cluster: {cause}; {}", misfit.remedy());
+        let mut invalid = Invalid::default();
+        invalid.add_for_app(&app.id, "/mezzo/job/gang/size", message);
+        Err(invalid.into())
     }
 
     /// Checks the master's limits, the networks and the shares of service ports. This includes the
@@ -98,6 +120,23 @@ impl Scheduler {
             outcome.map_err(|excess| Error::StoreFull { group, excess })?;
         }
         Ok(())
+    }
+
+    /// Applies the same limits to the variables of a job's run.
+    pub(super) fn check_run_storage(
+        &self,
+        job: &PathId,
+        variables: &BTreeMap<String, String>,
+    ) -> Result<(), Error> {
+        if variables.is_empty() {
+            return Ok(());
+        }
+
+        let group = tenant::of_app(job);
+        let growth = encode(variables).len();
+        let shares = self.cx.store.shares();
+        let outcome = shares.check(&group, growth).and(shares.check_total(growth));
+        outcome.map_err(|excess| Error::StoreFull { group, excess })
     }
 }
 

@@ -82,6 +82,7 @@ impl Scheduler {
         self.cx.images.note_agent(agent);
         self.sets.forget_agent(agent);
         self.queue.forget_agent(agent);
+        self.gang_reservation.note_removed_agent(agent, &mut self.cx);
         self.review_demands();
         self.for_instances_on(agent, Workload::agent_lost);
 

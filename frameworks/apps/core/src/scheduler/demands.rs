@@ -67,6 +67,15 @@ impl Scheduler {
         }
     }
 
+    /// Lets a gang's reservation give way to the apps and operations that wait for resources.
+    pub(super) fn review_precedence(&mut self) {
+        let waiting = self.queue.iter().filter(|(need, offers)| {
+            !need.is_delayed && (need.unplaced.is_some() || self.lacks_resources(need, offers))
+        });
+        let waiting = Vec::from_iter(waiting.map(|(need, offers)| (&*need.app, offers)));
+        self.gang_reservation.review_precedence(&waiting, &self.operations, &mut self.cx);
+    }
+
     pub(super) fn check_quotas(&mut self, quotas: Quotas) {
         for (need, offers) in self.queue.iter().filter(|(need, _)| !need.is_delayed) {
             let id = &need.app.id;

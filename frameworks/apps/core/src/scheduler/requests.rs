@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use mezzo_apps_model::api::StartRun;
 use mezzo_apps_model::backup::Operation;
 use mezzo_apps_model::built::{KeepImage, KeptImage};
 use mezzo_apps_model::project::Outcome;
@@ -347,9 +348,10 @@ impl Scheduler {
                 };
                 outcome.map_err(|reason| Error::NotRebalanceable(id, reason))?;
             }
-            Command::StartRun(id) if self.is_held(&id) => return Err(Error::Held(id)),
-            Command::StartRun(id) => {
-                self.command(&id, Workload::start_run)?.ok_or(Error::NotAJob(id))??;
+            Command::StartRun(id, request) => self.start_run(id, request)?,
+            Command::StopRun(id, number) => {
+                let outcome = self.command(&id, |job, cx| job.stop_run(number, cx))?;
+                outcome.ok_or(Error::NotAJob(id))??;
             }
             Command::KeepAlive(id) => _ = self.command(&id, |job, cx| job.keep_alive(cx))?,
             Command::FinishTransfer(id) => {
@@ -377,6 +379,14 @@ impl Scheduler {
         let apps = description.record(author, &self.catalog, &mut self.cx);
         self.settle();
         Ok(apps)
+    }
+
+    fn start_run(&mut self, id: PathId, StartRun { env }: StartRun) -> Result<(), Error> {
+        if self.is_held(&id) {
+            return Err(Error::Held(id));
+        }
+        self.check_run_storage(&id, &env)?;
+        self.command(&id, |job, cx| job.start_run(env, cx))?.ok_or(Error::NotAJob(id))?
     }
 
     /// Validates a request for backups, restores or moves, without changing anything.
@@ -653,7 +663,7 @@ impl Scheduler {
     fn command<T>(
         &mut self,
         id: &PathId,
-        command: fn(&mut Workload, &mut Context) -> T,
+        command: impl FnOnce(&mut Workload, &mut Context) -> T,
     ) -> Result<Option<T>, Error> {
         self.catalog.app(id).ok_or_else(|| Error::UnknownApp(id.clone()))?;
         Ok(self.workloads.change(id, |workload| command(workload, &mut self.cx)))

@@ -14,7 +14,7 @@ use super::Scheduler;
 use crate::projects::Record;
 use crate::sets::Report;
 use crate::volume_writers::Writer;
-use crate::workload::Workload;
+use crate::workload::{Workload, counted};
 use crate::{
     Catalog, Deployment, DeploymentId, Error, Failure, ImageAgents, Instance, InstanceId, Plan,
     QueueEntry,
@@ -136,6 +136,84 @@ impl Scheduler {
     /// Returns the active and the latest ended runs of a job, oldest first.
     pub fn runs(&self, job: &PathId) -> &[api::Run] {
         self.workloads.get(job).map_or(&[], Workload::runs)
+    }
+
+    /// Like [`runs`](Self::runs), with the places of the runs that wait. Their reasons name only
+    /// jobs that `may_view` accepts.
+    pub fn run_statuses(
+        &self,
+        now: Now,
+        job: &App,
+        may_view: impl Fn(&PathId) -> bool,
+    ) -> Vec<api::Run> {
+        let status = |run: &api::Run| self.run_status(now, job, run, &may_view);
+        self.runs(&job.id).iter().map(status).collect()
+    }
+
+    fn run_status(
+        &self,
+        now: Now,
+        job: &App,
+        run: &api::Run,
+        may_view: &dyn Fn(&PathId) -> bool,
+    ) -> api::Run {
+        api::Run { waiting: self.run_wait(now, job, run, may_view), ..run.clone() }
+    }
+
+    fn run_wait(
+        &self,
+        now: Now,
+        job: &App,
+        run: &api::Run,
+        may_view: &dyn Fn(&PathId) -> bool,
+    ) -> Option<api::RunWait> {
+        let workload = self.workloads.get(&job.id)?;
+        let is_due = self.run_queue.is_due(&job.id);
+        let earlier = workload.runs().iter().filter(|other| other.number < run.number);
+        let previous = earlier.rev().find(|other| other.state == api::RunState::Active);
+
+        let mut ahead = 0;
+        let reason = match previous {
+            Some(previous) => {
+                ahead += workload.queued_runs().position(|queued| queued.number == run.number)?;
+                ahead += usize::from(is_due);
+                format!("waits for the end of run {}", previous.number)
+            }
+            None if is_due && run.state == api::RunState::Active => {
+                self.describe_gang_wait(now, workload, may_view)
+            }
+            None => return None,
+        };
+
+        if job.gang().is_some() {
+            ahead += self.run_queue.count_ahead(job, run.started_at);
+        }
+        Some(api::RunWait { place: ahead as u32 + 1, reason })
+    }
+
+    /// Describes the wait of a gang's due run.
+    fn describe_gang_wait(
+        &self,
+        now: Now,
+        gang: &Workload,
+        may_view: &dyn Fn(&PathId) -> bool,
+    ) -> String {
+        let id = gang.id();
+        if let Some(earlier) = self.run_queue.predecessor(id) {
+            let name = if may_view(earlier) { earlier.as_str() } else { "another job" };
+            return format!("waits for the start of an earlier run of {name}");
+        }
+        if let Some(misfit) = self.run_queue.misfit(id) {
+            let remedy = misfit.remedy();
+            return format!(
+                "lets later runs pass, because it does not fit even if all other jobs end: \
+                 {misfit}; {remedy}"
+            );
+        }
+
+        (self.gang_reservation.describe(id, &self.cx))
+            .or_else(|| gang.obstacle(now, self.queue.rejections(id)))
+            .unwrap_or_else(|| "waits for resources".to_owned())
     }
 
     /// Returns the project that is the group `id`, or that holds the app `id`. An app outside of
@@ -316,7 +394,7 @@ impl Scheduler {
             router_port: None,
             routes: Vec::new(),
             route_warning: None,
-            last_run: self.runs(id).last().cloned(),
+            last_run: self.runs(id).last().map(|run| self.run_status(now, app, run, &may_view)),
             next_run_at: workload.and_then(Workload::next_run),
         })
     }
@@ -350,6 +428,7 @@ impl Scheduler {
         {
             summary += &format!("; {loss}");
         }
+        summary += &self.queue_suffix(id);
         if let Some((_, wait)) = self.wait_for_handover(id, &may_view) {
             summary += &format!("; {wait}");
         }
@@ -377,6 +456,22 @@ impl Scheduler {
         let autoscale =
             self.workloads.get(id).and_then(|workload| workload.autoscale_status(now, &self.cx));
         Some(api::Explanation { summary, agents: agents.collect(), autoscale })
+    }
+
+    /// Describes the reservation that a job waits behind, and the job's queued runs.
+    fn queue_suffix(&self, id: &PathId) -> String {
+        let mut suffix = String::new();
+        if let Some((need, offers)) = self.queue.get(id)
+            && let Some(effect) = self.gang_reservation.describe_effect(&need.app, offers, &self.cx)
+        {
+            suffix += &format!("; {effect}");
+        }
+
+        let queued = self.workloads.get(id).map_or(0, |job| job.queued_runs().count());
+        if queued > 0 {
+            suffix += &format!("; {} queued", counted(queued as u32, "further run"));
+        }
+        suffix
     }
 
     /// Describes a wait for a user that no deployment reports.
@@ -435,6 +530,13 @@ impl Scheduler {
             && !workload?.lacks_place()
         {
             return self.describe_writer(writer, may_view);
+        }
+        if let Some(run) = workload?.first_active_run()
+            && let Some(api::RunWait { place, reason }) = self.run_wait(now, app, run, &may_view)
+        {
+            let number = run.number;
+            let role = &app.role;
+            return Some(format!("run {number} has place {place} in the role {role}: {reason}"));
         }
         self.volume_obstacle(&app.id).or_else(|| workload?.obstacle(now, rejections))
     }

@@ -195,10 +195,7 @@ impl Reason {
     fn describe(self, may_view_role: &dyn Fn(&str) -> bool) -> String {
         match self {
             Reason::Text(text) => text,
-            Reason::Quota(shortage) if may_view_role(shortage.role()) => shortage.to_string(),
-            Reason::Quota(shortage) => {
-                format!("a quota limit for {} leaves no room", shortage.resource())
-            }
+            Reason::Quota(shortage) => shortage.describe(may_view_role),
         }
     }
 }

@@ -37,9 +37,22 @@ impl Listing {
         }
     }
 
+    pub(crate) fn agents(&self) -> &[ListedAgent] {
+        &self.agents
+    }
+
+    pub(crate) fn quotas(&self) -> &Quotas {
+        &self.quotas
+    }
+
+    /// Returns whether an agent is not registered, but is expected to return.
+    pub(crate) fn is_absent(&self, id: &AgentId) -> bool {
+        self.absent.contains(id)
+    }
+
     /// Returns whether an agent is neither registered nor expected to return.
     pub(crate) fn has_left(&self, id: &AgentId) -> bool {
-        self.position(id).is_none() && !self.absent.contains(id)
+        self.position(id).is_none() && !self.is_absent(id)
     }
 
     pub(super) fn position(&self, id: &AgentId) -> Option<usize> {

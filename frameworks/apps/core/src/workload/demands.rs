@@ -198,6 +198,9 @@ impl Workload {
         // agent whose offer would be declined for a kept place, because the master remembers that.
         let mut avoided = self.failed_starts.avoided(cx.now);
         avoided.extend(cx.agents.with_foreign_places(self.id()));
+        if self.kind() == Kind::Job {
+            avoided.extend(cx.agents.with_foreign_gang(self.id()));
+        }
         if preempt && !avoided.is_empty() {
             demands.extend(statement.clone().into_message(false));
             statement.exclude_agents(avoided);

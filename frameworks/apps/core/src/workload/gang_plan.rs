@@ -105,7 +105,7 @@ impl GangPlan {
         }
 
         let offer = self.remainders.entry(position).or_insert_with(|| offers[position].clone());
-        self.ranks.push((position, offer.take_free(demand)?));
+        self.ranks.push((position, offer.take_for_gang(demand)?));
         Ok(())
     }
 

@@ -732,6 +732,7 @@ impl Workload {
             index,
             run,
             gang: attempt.gang.clone(),
+            variables: self.record.runs.variables(run),
             enforce_role: attempt.enforce_role,
         };
 

@@ -13,7 +13,7 @@ use super::target::{Mark, is_active};
 use crate::context::Context;
 use crate::instance::Phase;
 use crate::queue::Need;
-use crate::quota::{Quotas, Shortage};
+use crate::quota::{Quotas, Shortage, quantities_of};
 use crate::{Goal, Instance};
 
 const RAISE_LIMIT: &str = "raise the limit with `mezzo quota set`";
@@ -53,7 +53,7 @@ impl Workload {
         }
 
         let Some(demand) = self.additional_demand(need, rejections, cx) else { return false };
-        let needed = demand.quantities();
+        let needed = quantities_of(&demand, need.app.gang().map_or(1, |gang| gang.size));
         self.quota.shortage = Shortage::find(quotas, &demand.role, &needed, &Quantities::new());
 
         let Some(leaving) = self.next_to_leave() else { return false };

@@ -37,6 +37,15 @@ impl Workload {
         self.record.runs.all()
     }
 
+    pub fn first_active_run(&self) -> Option<&api::Run> {
+        self.record.runs.first_active()
+    }
+
+    /// Returns the runs that wait for the end of an earlier run, oldest first.
+    pub fn queued_runs(&self) -> impl Iterator<Item = &api::Run> {
+        self.app().mezzo.job.iter().flat_map(|job| self.record.runs.queued(job))
+    }
+
     pub fn last_success(&self) -> Option<Timestamp> {
         self.record.runs.last_success()
     }

@@ -35,6 +35,9 @@ pub(super) struct Runs {
     runs: Vec<Run>,
     /// For each active run, the number of indexes that have had an instance.
     launched: BTreeMap<u64, u32>,
+    /// The variables of the active runs that have any.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    variables: BTreeMap<u64, BTreeMap<String, String>>,
     /// The next scheduled time. Times that pass while no scheduler leads result in one late run.
     due: Option<Timestamp>,
     /// True if the active runs belong to a release that was rolled back. Their tasks may finish,
@@ -64,6 +67,22 @@ impl Runs {
 
     pub fn active_mut(&mut self, number: u64) -> Option<&mut Run> {
         self.runs.iter_mut().find(|run| run.number == number && run.state == RunState::Active)
+    }
+
+    pub fn variables(&self, run: Option<u64>) -> BTreeMap<String, String> {
+        run.and_then(|number| self.variables.get(&number)).cloned().unwrap_or_default()
+    }
+
+    /// Returns the runs that wait for the end of an earlier run, oldest first.
+    pub fn queued(&self, job: &Job) -> impl Iterator<Item = &Run> {
+        self.runs.iter().filter(move |run| self.is_queued(job, run))
+    }
+
+    /// A run that has begun under an earlier definition continues.
+    fn is_queued(&self, job: &Job, run: &Run) -> bool {
+        job.queues_runs()
+            && self.launched.get(&run.number) == Some(&0)
+            && self.launched.range(..run.number).next().is_some()
     }
 
     pub fn last_success(&self) -> Option<Timestamp> {
@@ -121,7 +140,8 @@ impl Runs {
         if schedule.overlap == Overlap::Replace {
             self.stop(instances, Stop::Retire, cx);
         }
-        let may_start = schedule.overlap == Overlap::Allow || self.launched.is_empty();
+        let may_start =
+            matches!(schedule.overlap, Overlap::Allow | Overlap::Queue) || self.launched.is_empty();
         if !may_start || !self.start(cx.time()) {
             self.news.push(RunNews::Missed(due, "an earlier run had not ended"));
         }
@@ -142,8 +162,37 @@ impl Runs {
             succeeded: 0,
             failed: 0,
             attempt: 0,
+            variables: Vec::new(),
+            waiting: None,
         });
         self.launched.insert(number, 0);
+        true
+    }
+
+    /// Like [`start`](Self::start), for a run with its own variables.
+    pub fn start_with(
+        &mut self,
+        started_at: Timestamp,
+        variables: BTreeMap<String, String>,
+    ) -> bool {
+        let has_started = self.start(started_at);
+        if has_started
+            && !variables.is_empty()
+            && let Some(run) = self.runs.last_mut()
+        {
+            run.variables = variables.keys().cloned().collect();
+            self.variables.insert(run.number, variables);
+        }
+        has_started
+    }
+
+    /// Stops one run at a user's request. Returns false if that run is not active.
+    pub fn stop_one(&mut self, number: u64, instances: &mut Instances, cx: &mut Context) -> bool {
+        if !self.launched.contains_key(&number) {
+            return false;
+        }
+        self.end(cx.time(), |run| (run.number == number).then_some(RunState::Stopped));
+        self.stop_ended(instances, Stop::Requested, cx);
         true
     }
 
@@ -208,6 +257,9 @@ impl Runs {
     }
 
     fn room(&self, job: &Job, run: &Run) -> u32 {
+        if self.is_queued(job, run) {
+            return 0;
+        }
         let allowed = job.completions.min(run.succeeded.saturating_add(job.parallelism));
         self.launched.get(&run.number).map_or(0, |launched| allowed.saturating_sub(*launched))
     }
@@ -228,6 +280,7 @@ impl Runs {
             run.state = state;
             run.ended_at = Some(time);
             self.launched.remove(&run.number);
+            self.variables.remove(&run.number);
             self.news.push(RunNews::Ended(run.number, state));
         }
 

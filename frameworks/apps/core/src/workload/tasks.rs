@@ -1,6 +1,6 @@
 //! A workload's reactions to its tasks and their agents, and to requests to start and stop tasks.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use mezzo_apps_model::VolumeKey;
@@ -420,12 +420,26 @@ impl Workload {
         }
     }
 
-    pub fn start_run(&mut self, cx: &mut Context) -> Result<(), Error> {
+    pub fn start_run(
+        &mut self,
+        variables: BTreeMap<String, String>,
+        cx: &mut Context,
+    ) -> Result<(), Error> {
         self.require_job()?;
-        if !self.record.runs.start(cx.time()) {
+        self.app().check_run_variables(&variables)?;
+        if !self.record.runs.start_with(cx.time(), variables) {
             return Err(Error::TooManyRuns(self.id().clone()));
         }
         self.reset_failures(cx);
+        Ok(())
+    }
+
+    pub fn stop_run(&mut self, number: u64, cx: &mut Context) -> Result<(), Error> {
+        self.require_job()?;
+        if !self.record.runs.stop_one(number, &mut self.instances, cx) {
+            return Err(Error::InactiveRun(self.id().clone(), number));
+        }
+        self.save(cx);
         Ok(())
     }
 

@@ -74,6 +74,7 @@ impl ClusterExt for Cluster {
             limits: cpus(self.cpu_limit),
             guarantees: cpus(self.cpu_guarantee),
             consumed: cpus(Some(self.used_cpus())),
+            is_preemptible: self.is_preemptible,
         };
         Quotas { roles: [(ROLE.to_owned(), usage)].into(), deficit: cpus(self.cpu_deficit) }
     }

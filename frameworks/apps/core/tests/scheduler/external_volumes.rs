@@ -1,7 +1,7 @@
 //! Apps and jobs with external volumes. If all tasks are writers, `peak_tasks` shows whether two
 //! ever overlapped.
 
-use mezzo_apps_core::{Change, Command, Input};
+use mezzo_apps_core::{Change, Input};
 use mezzo_apps_model::api::DeploymentState;
 use mezzo_proto::v1::TaskState;
 use serde_json::{Value, json};
@@ -129,7 +129,7 @@ fn overlapping_runs_wait_for_an_app_and_for_each_other() {
     dump["container"] = container("RW", false);
     world.put(&[dump]);
 
-    world.execute(Command::StartRun(id("/job"))).unwrap();
+    world.start_run("/job").unwrap();
     world.run(10.0);
     assert!(world.explain("/job").contains("volume data, to which /db writes on host0"));
 

@@ -10,15 +10,15 @@ use crate::cluster::ClusterExt;
 use crate::network;
 use crate::world::{Records, World, app, id};
 
-const TRAIN: &str = "/train";
+pub const TRAIN: &str = "/train";
 
 /// Returns a gang whose tasks each need a whole agent.
-fn gang(size: u32, retries: u32) -> Value {
+pub fn gang(size: u32, retries: u32) -> Value {
     let job = json!({"gang": {"size": size}, "retries": retries});
     json!({"id": TRAIN, "cmd": "endless", "cpus": 16, "mezzo": {"job": job}})
 }
 
-fn cluster(agents: usize) -> World {
+pub fn cluster(agents: usize) -> World {
     let mut world = World::new(agents);
     network::enable(&mut world);
     world

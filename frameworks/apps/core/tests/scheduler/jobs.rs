@@ -29,7 +29,7 @@ fn run_completes_each_index_once_across_failover() {
 fn run_fails_after_its_retries() {
     let mut world = World::running(1, &[job(json!({"retries": 2}), "crash")]);
     assert_eq!((runs(&world), world.checker.launches()), (vec![Failed], 3));
-    world.execute(Command::StartRun(id("/job"))).unwrap();
+    world.start_run("/job").unwrap();
     world.run(0.1);
     world.execute(Command::StopRuns(id("/job"))).unwrap();
     world.run(60.0);

@@ -144,7 +144,7 @@ fn failed_run_is_a_problem_at_once_and_until_a_success() {
     let nightly = job(json!({"retries": 0, "schedule": {"cron": "0 3 * * *"}}), "exit");
     let mut world = World::running(1, &[nightly]);
     for count in 1..=2 {
-        world.execute(Command::StartRun(id("/job"))).unwrap();
+        world.start_run("/job").unwrap();
         world.run(0.1);
         world.cluster.report(&world.ids("/job")[0], TaskState::TaskFailed);
         world.run(0.0);

@@ -70,7 +70,7 @@ fn scenario() -> Records {
     world.run(5.0);
     world.change(Change::RollBack(creation.id));
 
-    world.execute(Command::StartRun(id("/job"))).unwrap();
+    world.start_run("/job").unwrap();
     world.put(&[json!({"id": "/canary", "cmd": "v2"})]);
     world.put(&[json!({"id": "/paused", "cmd": "crash"})]);
 
@@ -126,6 +126,7 @@ fn scenario() -> Records {
         .chain(crate::built_images::records())
         .chain(crate::carry_over::records())
         .chain(crate::gangs::records())
+        .chain(crate::gang_reservations::records())
         .chain(crate::lifecycle::records())
         .chain(records_of_operations())
         .chain(crate::segments::records())

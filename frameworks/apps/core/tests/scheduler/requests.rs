@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use mezzo_apps_core::{Change, Command, InstanceId};
-use mezzo_apps_model::api::DeploymentState;
+use mezzo_apps_model::api::{DeploymentState, StartRun};
 use mezzo_apps_model::{App, PathId};
 use serde_json::{Value, json};
 
@@ -156,7 +156,9 @@ fn random_change(world: &mut World, app: &App) -> Option<Change> {
     let instances = world.below(5);
     let fields = match world.below(16) {
         0 if app.mezzo.job.is_some() => return execute(world, Command::StopRuns(name)),
-        _ if app.mezzo.job.is_some() => return execute(world, Command::StartRun(name)),
+        _ if app.mezzo.job.is_some() => {
+            return execute(world, Command::StartRun(name, StartRun::default()));
+        }
         0 | 1 => return execute(world, Command::Promote(name)),
         2 => {
             let task = random_task(world)?;

@@ -240,7 +240,7 @@ fn adoption_promotes_no_canary_and_keeps_the_rollback() {
 fn stopping_a_held_job_kills_its_unknown_tasks() {
     let mut world = World::running(1, &[job(json!({"schedule": {"cron": "0 0 1 6 *"}}), "v1")]);
     let backup = world.records.clone();
-    world.execute(Command::StartRun(id("/job"))).unwrap();
+    world.start_run("/job").unwrap();
     world.run(5.0);
     world.restore(&backup);
     world.run(5.0);
@@ -281,7 +281,7 @@ fn run_that_ends_during_a_hold_keeps_its_tasks_until_the_adoption() {
         )
     };
     let mut world = World::running(1, &[yearly(2)]);
-    world.execute(Command::StartRun(id("/job"))).unwrap();
+    world.start_run("/job").unwrap();
     world.run(5.0);
 
     world.restore(&world.records.clone());
@@ -333,7 +333,7 @@ fn users_kill_in_a_held_app_survives_a_failover() {
 fn stray_that_is_being_killed_does_not_undo_an_adoption() {
     let mut world = World::running(1, &[job(json!({"schedule": {"cron": "0 0 1 6 *"}}), "v1")]);
     let backup = world.records.clone();
-    world.execute(Command::StartRun(id("/job"))).unwrap();
+    world.start_run("/job").unwrap();
     world.run(5.0);
     world.restore(&backup);
     world.run(60.0);

@@ -165,7 +165,7 @@ fn restart_of_a_job_changes_only_later_tasks() {
     world.change(Change::Restart(vec![id("/job")]));
     assert_eq!(references(&mut world, "/job"), ["/key@2"]);
     world.execute(Command::StopRuns(id("/job"))).unwrap();
-    world.execute(Command::StartRun(id("/job"))).unwrap();
+    world.start_run("/job").unwrap();
     assert_eq!(references(&mut world, "/job"), ["/key@3"]);
 }
 

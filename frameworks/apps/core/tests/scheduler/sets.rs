@@ -129,7 +129,7 @@ fn new_set_gets_an_agent_that_suits_all_its_members() {
     world.run(5.0);
     assert_eq!((agent_of(&world, DB), room_mb(&world, 2)), (2, 5000.0));
 
-    world.execute(Command::StartRun(id("/shop/dump"))).unwrap();
+    world.start_run("/shop/dump").unwrap();
     world.run(1.0);
     assert_eq!(world.views("/shop/dump"), world.views(DB));
     assert_eq!(room_mb(&world, 2), 5000.0);

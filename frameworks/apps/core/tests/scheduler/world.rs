@@ -9,7 +9,7 @@ use mezzo_apps_core::{
     Change, Command, Config, Effect, Error, Event, FoundSecrets, Goal, Input, InstanceId, Listing,
     OperationRequest, Plan, Request, Scheduler, Source, VolumeId, VolumeStanding,
 };
-use mezzo_apps_model::api::{DeploymentState, Progress};
+use mezzo_apps_model::api::{DeploymentState, Progress, StartRun};
 use mezzo_apps_model::backup::{Operation, Phase};
 use mezzo_apps_model::{Definitions, Parser, PathId, Seconds, Settings, VolumeKey};
 use mezzo_proto::v1::TaskState;
@@ -286,6 +286,10 @@ impl World {
         self.trace(&result);
         self.finish_round();
         result
+    }
+
+    pub fn start_run(&mut self, job: &str) -> Result<(), Error> {
+        self.execute(Command::StartRun(id(job), StartRun::default()))
     }
 
     /// Starts backups, restores or moves, or the test of a storage.
@@ -604,6 +608,7 @@ impl World {
             Effect::CallAgent(call) => self.images.start(call, &self.cluster, &self.scheduler),
             Effect::ImageKept(task, result) => self.images.end_build(task, result),
             Effect::ReadQuotas => self.deliver(Input::Quotas(self.cluster.quotas())),
+            Effect::ReadListing => self.cluster.events.push_back(Input::Listing(self.listing())),
             Effect::ReadRequests(app) => {
                 let load = self.load.read_requests(&self.cluster);
                 self.deliver(Input::Requests(app, load));

@@ -7,7 +7,7 @@ use mezzo_types::ADDRESS_VARIABLES_SWITCH;
 use v1::environment::{Variable, variable};
 
 use super::secret;
-use crate::{App, EnvValue, Labels, Launch, PodContainer, Port};
+use crate::{App, EnvValue, Labels, Launch, PodContainer, Port, run_variables};
 
 /// Length from which the name or value of a label's variable is too long for Marathon.
 const LABEL_LENGTH_LIMIT: usize = 512;
@@ -15,7 +15,8 @@ const LABEL_PREFIX: &str = "MARATHON_APP_LABEL_";
 
 type Variables = BTreeMap<String, String>;
 
-/// Returns Marathon's variables and the app's own variables, which take precedence.
+/// Returns Marathon's variables and the app's own variables, which take precedence. The variables
+/// of a run replace both.
 pub(super) fn build(app: &App, launch: &Launch, ports: &[Port<'_>]) -> v1::Environment {
     let mut addresses = Variables::new();
     if app.env.get(ADDRESS_VARIABLES_SWITCH) != Some(&EnvValue::Text("false".to_owned())) {
@@ -23,9 +24,13 @@ pub(super) fn build(app: &App, launch: &Launch, ports: &[Port<'_>]) -> v1::Envir
         addresses.insert("HOST".to_owned(), launch.host.clone());
     }
 
+    let mut own = app.env.clone();
+    own.extend(run_variables::as_entries(&launch.variables));
+
     let generated = [of_instance(app, launch), addresses, of_labels(&app.labels)];
-    let generated = generated.into_iter().flatten().filter(|(name, _)| !app.env.contains_key(name));
-    let all = generated.map(|(name, value)| (name, EnvValue::Text(value))).chain(app.env.clone());
+    let is_own = |name: &str| app.env.contains_key(name) || launch.variables.contains_key(name);
+    let generated = generated.into_iter().flatten().filter(|(name, _)| !is_own(name));
+    let all = generated.map(|(name, value)| (name, EnvValue::Text(value))).chain(own);
 
     let variables = all.map(|(name, value)| match value {
         EnvValue::Text(value) => Variable { name, value: Some(value), ..Variable::default() },

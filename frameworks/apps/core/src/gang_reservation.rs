@@ -1,0 +1,422 @@
+//! Keeps resources for the gang that has waited longest, so that small tasks cannot starve it.
+//!
+//! One gang at a time is the *holder*. A survey of the master's agents chooses its *places*. As
+//! their resources become free, the holder keeps them in two ways:
+//!
+//! - The scheduler hides them from other jobs, in the offers to all roles.
+//! - The offers to the gang's role reserve them, which also keeps other frameworks away. While an
+//!   app or a guarantee lacks resources, the holder *gives way*, and frees all its reservations.
+//!
+//! Every offered reservation is freed unless the holder wants it, so no path needs its own cleanup.
+
+mod holder;
+mod sites;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use mezzo_apps_model::{App, PathId, Timestamp};
+use mezzo_instances::Reservation;
+use mezzo_toolkit::Demand;
+use mezzo_types::{AgentId, Quantities, UNRESERVED_ROLE};
+use serde::{Deserialize, Serialize};
+
+use holder::Holder;
+use sites::Sites;
+
+use crate::context::Context;
+use crate::offer::Offer;
+use crate::operations::Operations;
+use crate::reservation_id::ReservationId;
+use crate::run_queue::RunQueue;
+use crate::store::{Snapshot, Table};
+use crate::timers::Timer;
+use crate::trial::{AppUsage, GangTrial, Places};
+use crate::workload::{Workload, counted};
+use crate::workloads::Workloads;
+use crate::{Listing, OfferStatistics};
+
+/// Interval of the surveys while a gang is overdue. The master does not tell frameworks about the
+/// agents that it does not offer.
+const SURVEY_INTERVAL: Duration = Duration::from_secs(60);
+/// Time after which a listing shows a change of a reservation. The two use different connections.
+const SETTLING_TIME: Duration = Duration::from_secs(30);
+/// Time from the end of a reservation to the survey that chooses the next holder.
+const SUCCESSION_DELAY: Duration = Duration::from_secs(1);
+/// Maximum number of gangs that one survey tries. Each trial visits all agents.
+const TRIALS_MAX: usize = 16;
+/// The name of the holder's record.
+const RECORD: &str = "holder";
+
+/// The stored part of a [`Holder`].
+#[derive(Serialize, Deserialize)]
+struct Record {
+    job: PathId,
+    role: String,
+    since: Timestamp,
+    places: Vec<(String, u32)>,
+    may_reserve: bool,
+}
+
+#[derive(Default)]
+pub(crate) struct GangReservation {
+    holder: Option<Holder>,
+    /// The holder of the previous leader, until the run queue is complete.
+    restored: Option<Record>,
+    gives_way: bool,
+    sites: Sites,
+    /// The time of the last change after which the sites may be out of date.
+    doubted_at_ns: Option<u64>,
+}
+
+impl GangReservation {
+    pub fn restore(snapshot: &mut Snapshot, from_backup: bool, cx: &mut Context) -> Self {
+        let mut reservation = GangReservation {
+            restored: snapshot.read(Table::GangHolder).pop(),
+            sites: Sites::restore(snapshot, cx),
+            ..GangReservation::default()
+        };
+        // A backup lacks the reservations that were made after it.
+        if from_backup || !reservation.sites.is_empty() {
+            reservation.doubt_sites(cx);
+        }
+        reservation
+    }
+
+    /// Ends the reservation of a gang that has started, or has lost its turn. Call this when the
+    /// queue has all changes of an input.
+    pub fn review(&mut self, queue: &RunQueue, cx: &mut Context) {
+        if let Some(record) = self.restored.take() {
+            self.resume(record, queue, cx);
+        }
+
+        let Some(holder) = &mut self.holder else { return };
+        match queue.first(&holder.app.role) {
+            Some((app, requested_at)) if app.id == holder.app.id => {
+                holder.app = app.clone();
+                holder.requested_at = requested_at;
+            }
+            _ => self.end(cx),
+        }
+    }
+
+    fn resume(&mut self, record: Record, queue: &RunQueue, cx: &mut Context) {
+        let Record { job, role, since, places, may_reserve } = record;
+        let Some((app, requested_at)) = queue.first(&role).filter(|(app, _)| app.id == job) else {
+            cx.store.delete(Table::GangHolder, RECORD);
+            return;
+        };
+
+        let places = places.into_iter().map(|(agent, count)| (AgentId::from(agent), count));
+        self.begin(Holder::new(app.clone(), requested_at, since), cx);
+        self.set_places(places.collect(), may_reserve, cx);
+    }
+
+    fn begin(&mut self, holder: Holder, cx: &mut Context) {
+        let left = cx.config.gang_reserve_for.saturating_sub(cx.time().since(holder.since));
+        cx.set_timer(Timer::GangReservation, Some(left));
+        self.holder = Some(holder);
+    }
+
+    fn set_places(&mut self, places: Places, may_reserve: bool, cx: &mut Context) {
+        let Some(holder) = &mut self.holder else { return };
+        if holder.places == places && holder.may_reserve == may_reserve {
+            return;
+        }
+
+        let role = &holder.app.role;
+        let record = Record {
+            job: holder.job().clone(),
+            role: role.clone(),
+            since: holder.since,
+            places: places.iter().map(|(agent, count)| (agent.to_string(), *count)).collect(),
+            may_reserve,
+        };
+        cx.store.put(Table::GangHolder, RECORD, &record);
+        if may_reserve {
+            self.sites.add(role, places.keys().cloned(), cx);
+        }
+
+        cx.engine.demands.revive(role);
+        cx.agents.set_gang_places(places.keys().map(|agent| (agent.clone(), record.job.clone())));
+        holder.set_places(places);
+        holder.may_reserve = may_reserve;
+        self.doubt_sites(cx);
+    }
+
+    fn end(&mut self, cx: &mut Context) {
+        let Some(holder) = self.holder.take() else { return };
+        cx.store.delete(Table::GangHolder, RECORD);
+        cx.set_timer(Timer::GangReservation, None);
+        cx.ensure_timer(Timer::GangSurvey, SUCCESSION_DELAY);
+        cx.agents.set_gang_places([]);
+        cx.engine.demands.revive(&holder.app.role);
+        self.doubt_sites(cx);
+    }
+
+    /// Ends a reservation that has reached its time limit. Its gang must wait again, so that other
+    /// gangs and the small tasks get a turn.
+    pub fn expire(&mut self, queue: &mut RunQueue, cx: &mut Context) {
+        if let Some(holder) = &self.holder {
+            queue.restart_wait(cx.now, holder.job());
+        }
+        self.end(cx);
+    }
+
+    pub fn note_removed_agent(&mut self, agent: &AgentId, cx: &mut Context) {
+        if self.sites.contains(agent) {
+            self.doubt_sites(cx);
+        }
+    }
+
+    fn doubt_sites(&mut self, cx: &mut Context) {
+        self.doubted_at_ns = Some(cx.now.mono_ns);
+        cx.ensure_timer(Timer::GangSurvey, SURVEY_INTERVAL);
+    }
+
+    // Surveys
+
+    /// Schedules a survey for the time at which a gang whose turn has come is overdue.
+    pub fn await_overdue(job: &PathId, queue: &RunQueue, cx: &mut Context) {
+        if let Some(waited) = queue.waiting_time(cx.now, job) {
+            cx.ensure_timer(Timer::GangSurvey, cx.config.gang_reserve_after.saturating_sub(waited));
+        }
+    }
+
+    /// Asks for the master's agents if a gang is overdue or the sites are in doubt, and schedules
+    /// the next question.
+    pub fn ask_for_survey(&self, queue: &RunQueue, cx: &mut Context) {
+        let mut delay = queue.time_until_overdue(cx.now, cx.config.gang_reserve_after);
+        if delay == Some(Duration::ZERO) || self.holder.is_some() || self.doubted_at_ns.is_some() {
+            cx.needs_listing = true;
+            delay = Some(SURVEY_INTERVAL);
+        }
+        cx.set_timer(Timer::GangSurvey, delay);
+    }
+
+    /// Tries the overdue gangs on the master's agents, and chooses the holder and its places.
+    pub fn survey(
+        &mut self,
+        listing: &Listing,
+        queue: &mut RunQueue,
+        workloads: &Workloads,
+        cx: &mut Context,
+    ) {
+        self.verify_sites(listing, cx);
+
+        let mut gangs = Vec::from_iter(self.holder.as_ref().map(|holder| holder.app.clone()));
+        let overdue = queue.overdue(cx.now, cx.config.gang_reserve_after).into_iter();
+        gangs.extend(overdue.filter(|app| self.holder_named(&app.id).is_none()).take(TRIALS_MAX));
+        if gangs.is_empty() {
+            return;
+        }
+
+        let apps = AppUsage::of(workloads);
+        for gang in gangs {
+            let former = self.holder_named(&gang.id).map(|holder| holder.places.clone());
+            let Some(trial) = GangTrial::new(&gang, listing, cx) else { continue };
+            let outcome = trial.find_places(&apps, &former.unwrap_or_default());
+
+            queue.set_misfit(cx.now, &gang.id, outcome.as_ref().err().cloned());
+            self.review(queue, cx);
+            if let Ok(places) = outcome {
+                self.offer_turn(&gang, places, listing, queue, cx);
+            }
+        }
+    }
+
+    /// Keeps `places` for a gang, unless another gang is the holder.
+    fn offer_turn(
+        &mut self,
+        gang: &Arc<App>,
+        places: Places,
+        listing: &Listing,
+        queue: &RunQueue,
+        cx: &mut Context,
+    ) {
+        if self.holder.is_none()
+            && let Some((first, requested_at)) = queue.first(&gang.role)
+            && first.id == gang.id
+        {
+            self.begin(Holder::new(gang.clone(), requested_at, cx.time()), cx);
+        }
+
+        if self.holder_named(&gang.id).is_some() {
+            // The master cannot give the reserved resources of an evicted task to another role.
+            let is_preemptible = listing.quotas().is_preemptible(&gang.role);
+            self.set_places(places, gang.role != UNRESERVED_ROLE && !is_preemptible, cx);
+        }
+    }
+
+    fn verify_sites(&mut self, listing: &Listing, cx: &mut Context) {
+        let is_due = |since_ns: u64| cx.now.since(since_ns) >= SETTLING_TIME;
+        if !self.doubted_at_ns.is_some_and(is_due) {
+            return;
+        }
+
+        let holder = self.holder.as_ref().filter(|holder| holder.may_reserve);
+        let is_wanted = |role: &str, agent: &AgentId| {
+            holder.is_some_and(|own| own.app.role == role && own.places.contains_key(agent))
+        };
+        self.sites.replace(listing, is_wanted, cx);
+        if !cx.awaits_agents() {
+            self.doubted_at_ns = None;
+        }
+    }
+
+    /// Decides whether the holder gives way to one of the `waiting` apps and jobs, to an operation,
+    /// or to a guarantee.
+    pub fn review_precedence(
+        &mut self,
+        waiting: &[(&App, &OfferStatistics)],
+        operations: &Operations,
+        cx: &mut Context,
+    ) {
+        let Some(holder) = &self.holder else { return };
+        let quotas = cx.quotas.current(cx.now);
+        let gives_way = operations.await_offers()
+            || quotas.is_some_and(|quotas| holder.competes_with_guarantees(quotas))
+            || waiting.iter().any(|(app, offers)| holder.yields_to(app, offers, quotas));
+
+        if gives_way != self.gives_way {
+            self.gives_way = gives_way;
+            cx.engine.demands.revive(&holder.app.role);
+        }
+    }
+
+    // Offers
+
+    /// Frees the offered reservations that the holder does not want. Call this before any launch.
+    pub fn free_surplus(&mut self, role: &str, offers: &mut [Offer], cx: &mut Context) {
+        for offer in offers {
+            let mut kept = Quantities::new();
+            if offer.has_gang_reservation() {
+                kept = self.shrink(role, offer, cx);
+            }
+            if let Some(holder) = self.holder.as_mut().filter(|holder| holder.app.role == role) {
+                holder.observe(&offer.agent().id, kept);
+            }
+        }
+    }
+
+    /// Returns the part of the offered reservation that stays.
+    fn shrink(&mut self, role: &str, offer: &mut Offer, cx: &mut Context) -> Quantities {
+        let reservation = reservation_of(role, cx);
+        let holder = self.reserving_holder(role);
+        let mut kept = reservation.unused(offer.pool()).quantities();
+        let mut surplus = kept.clone();
+        if let Some(holder) = holder {
+            surplus.subtract_all(&holder.wanted(&offer.agent().id));
+        }
+        if surplus.is_empty() {
+            return kept;
+        }
+
+        kept.subtract_all(&surplus);
+        let nothing = Demand { role: role.to_owned(), ..Demand::default() };
+        let demand = holder.map_or(nothing, |holder| holder.demand(&kept));
+        offer.change_reservation(|pool| reservation.shrink(pool, &demand));
+        self.doubt_sites(cx);
+        kept
+    }
+
+    /// Hides the resources that are kept from a waiting job, until [`reveal`](Self::reveal).
+    /// Returns false if the job must not launch at all.
+    pub fn hide_from(
+        &self,
+        app: &App,
+        statistics: &OfferStatistics,
+        offers: &mut [Offer],
+        cx: &Context,
+    ) -> bool {
+        let Some(holder) = self.holder_before(app, statistics, cx) else { return true };
+        let quotas = cx.quotas.current(cx.now);
+        let may_launch = quotas.is_none_or(|quotas| !holder.shares_limit_with(app, quotas));
+
+        for offer in offers {
+            let agent = &offer.agent().id;
+            if !may_launch {
+                offer.await_next();
+            } else if holder.places.contains_key(agent) {
+                let lacking = holder.demand(&holder.lacking(agent));
+                offer.keep_place(holder.job(), &lacking);
+            }
+        }
+        may_launch
+    }
+
+    pub fn reveal(&self, offers: &mut [Offer]) {
+        let Some(holder) = &self.holder else { return };
+        for offer in offers {
+            offer.open_places(holder.job());
+        }
+    }
+
+    /// Reserves the resources that the launches have left on the holder's agents.
+    pub fn enlarge(&self, role: &str, offers: &mut [Offer], workloads: &Workloads, cx: &Context) {
+        let Some(holder) = self.reserving_holder(role) else { return };
+        // The gang's commit may be on its way.
+        if workloads.get(holder.job()).and_then(Workload::waiting_gang).is_none() {
+            return;
+        }
+
+        let reservation = reservation_of(role, cx);
+        for offer in offers {
+            if holder.places.contains_key(&offer.agent().id) && !offer.is_full() {
+                offer.change_reservation(|pool| holder.reserve(&reservation, pool));
+            }
+        }
+    }
+
+    fn holder_named(&self, job: &PathId) -> Option<&Holder> {
+        self.holder.as_ref().filter(|holder| holder.job() == job)
+    }
+
+    fn reserving_holder(&self, role: &str) -> Option<&Holder> {
+        let holder = self.holder.as_ref()?;
+        (holder.app.role == role && holder.may_reserve && !self.gives_way).then_some(holder)
+    }
+
+    /// Returns the holder, if it keeps its resources from `app`.
+    fn holder_before(&self, app: &App, offers: &OfferStatistics, cx: &Context) -> Option<&Holder> {
+        let holder = self.holder.as_ref().filter(|holder| *holder.job() != app.id)?;
+        (!holder.yields_to(app, offers, cx.quotas.current(cx.now))).then_some(holder)
+    }
+
+    // Reports
+
+    /// Describes the wait of the holder.
+    pub fn describe(&self, job: &PathId, cx: &Context) -> Option<String> {
+        let holder = self.holder_named(job)?;
+        let agents = counted(holder.places.len() as u32, "agent");
+        let end = holder.since.plus(cx.config.gang_reserve_for);
+
+        let phrase = format!("keeps resources on {agents} as they become free, until {end}");
+        Some(if self.gives_way {
+            format!("{phrase}, but gives way to other tasks that wait")
+        } else if holder.may_reserve {
+            let complete = counted(holder.complete_count() as u32, "agent");
+            format!("{phrase}; its reservation is complete on {complete}")
+        } else {
+            phrase
+        })
+    }
+
+    /// Describes the effect of the reservation on another waiting job.
+    pub fn describe_effect(
+        &self,
+        app: &App,
+        offers: &OfferStatistics,
+        cx: &Context,
+    ) -> Option<String> {
+        let holder = self.holder_before(app, offers, cx)?;
+        let agents = counted(holder.places.len() as u32, "agent");
+        let end = holder.since.plus(cx.config.gang_reserve_for);
+        Some(format!("a waiting gang keeps resources on {agents}, until {end} at the latest"))
+    }
+}
+
+fn reservation_of(role: &str, cx: &Context) -> Reservation {
+    let id = ReservationId::Gang(role.to_owned());
+    cx.engine.reservation(&id.owner(), &id)
+}

@@ -1,0 +1,92 @@
+//! The agents that may have reservations for gangs.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use mezzo_types::{AgentId, Resource};
+
+use crate::Listing;
+use crate::context::Context;
+use crate::reservation_id::ReservationId;
+use crate::store::{Snapshot, Table};
+
+/// The agents by role. A role gets offers while it has a site, so that a reservation is freed
+/// whenever it returns: after the gang's tasks, or with an agent that was unreachable.
+#[derive(Default)]
+pub(super) struct Sites {
+    by_role: BTreeMap<String, BTreeSet<AgentId>>,
+}
+
+impl Sites {
+    pub fn restore(snapshot: &mut Snapshot, cx: &mut Context) -> Sites {
+        let mut sites = Sites::default();
+        for (role, agents) in snapshot.read::<(String, Vec<String>)>(Table::GangSites) {
+            cx.engine.demands.add_waiter(&role);
+            sites.by_role.insert(role, agents.into_iter().map(AgentId::from).collect());
+        }
+        sites
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.by_role.is_empty()
+    }
+
+    pub fn contains(&self, agent: &AgentId) -> bool {
+        self.by_role.values().any(|agents| agents.contains(agent))
+    }
+
+    /// Adds sites. The round stores them before it sends a RESERVE.
+    pub fn add(&mut self, role: &str, added: impl Iterator<Item = AgentId>, cx: &mut Context) {
+        let mut agents = self.by_role.get(role).cloned().unwrap_or_default();
+        agents.extend(added);
+        self.set(role, agents, cx);
+    }
+
+    /// Takes the sites from a listing that is newer than the last RESERVE. Keeps the absent agents,
+    /// and those that are still `wanted`.
+    pub fn replace(
+        &mut self,
+        listing: &Listing,
+        wanted: impl Fn(&str, &AgentId) -> bool,
+        cx: &mut Context,
+    ) {
+        let mut found = self.by_role.clone();
+        for (role, agents) in &mut found {
+            agents.retain(|agent| listing.is_absent(agent) || wanted(role, agent));
+        }
+
+        for agent in listing.agents() {
+            for role in agent.total.iter().filter_map(|resource| role_of_gang(resource, cx)) {
+                found.entry(role.to_owned()).or_default().insert(agent.id.clone());
+            }
+        }
+        for (role, agents) in found {
+            self.set(&role, agents, cx);
+        }
+    }
+
+    fn set(&mut self, role: &str, agents: BTreeSet<AgentId>, cx: &mut Context) {
+        if agents.is_empty() {
+            if self.by_role.remove(role).is_some() {
+                cx.engine.demands.remove_waiter(role);
+                cx.store.delete(Table::GangSites, key_of(role));
+            }
+        } else if self.by_role.get(role) != Some(&agents) {
+            let ids = Vec::from_iter(agents.iter().map(AgentId::as_str));
+            cx.store.put(Table::GangSites, key_of(role), &(role, ids));
+            if self.by_role.insert(role.to_owned(), agents).is_none() {
+                cx.engine.demands.add_waiter(role);
+            }
+        }
+    }
+}
+
+/// Returns the role of a resource that this scheduler has reserved for a gang.
+fn role_of_gang<'a>(resource: &'a Resource, cx: &Context) -> Option<&'a str> {
+    let role = resource.reservation_role()?;
+    cx.engine.labels(&ReservationId::Gang(role.to_owned())).owns(resource).then_some(role)
+}
+
+/// The store numbers the parts of a record after `#`, which a role may contain.
+fn key_of(role: &str) -> String {
+    role.replace('%', "%25").replace('#', "%23")
+}

@@ -1,0 +1,206 @@
+//! The order in which the gangs of each role start.
+//!
+//! Only the first gang of a role gets offers. The queue has no records, because the times of the
+//! runs give the order.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use mezzo_apps_model::{App, PathId, Timestamp};
+use mezzo_types::Now;
+
+use crate::queue::Need;
+use crate::trial::GangMisfit;
+use crate::workload::Workload;
+
+/// The position of a run in the queue of its role.
+type Ticket = (Timestamp, PathId);
+
+/// The runs of one gang job that have no tasks.
+pub(crate) struct WaitingRuns {
+    app: Arc<App>,
+    /// The request of the run that lacks only resources, or the answer to its COMMIT.
+    due: Option<Timestamp>,
+    /// The requests of the runs that wait for an earlier run of the job.
+    later: Vec<Timestamp>,
+}
+
+impl WaitingRuns {
+    /// Returns `None` unless the workload is a gang with waiting runs. A run that waits for a hold,
+    /// an image or a launch delay is not due, so it blocks no other job.
+    pub fn of(now: Now, job: &Workload, need: Option<&Need>) -> Option<WaitingRuns> {
+        let app = need.map_or(job.app(), |need| &need.app);
+        app.gang()?;
+
+        let lacks_resources = need.is_some_and(|need| need.count > 0) && job.delay(now).is_zero();
+        let first = job.first_active_run()?;
+        let due = (lacks_resources || job.is_committing()).then_some(first.started_at);
+        let later = Vec::from_iter(job.queued_runs().map(|run| run.started_at));
+        (due.is_some() || !later.is_empty()).then(|| WaitingRuns { app: app.clone(), due, later })
+    }
+}
+
+struct Entry {
+    runs: WaitingRuns,
+    /// The start of the due run's wait under this leader.
+    since_ns: u64,
+    /// The result of the last trial and its time, if the due run did not fit.
+    misfit: Option<(GangMisfit, u64)>,
+}
+
+impl Entry {
+    fn ticket(&self) -> Option<Ticket> {
+        Some((self.runs.due?, self.runs.app.id.clone()))
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct RunQueue {
+    entries: BTreeMap<PathId, Entry>,
+    /// The due runs by role, without those that do not fit.
+    lines: BTreeMap<String, BTreeSet<Ticket>>,
+    /// The jobs that have gained or lost the first place.
+    woken: BTreeSet<PathId>,
+}
+
+impl RunQueue {
+    /// Replaces the waiting runs of a job.
+    pub fn set(&mut self, now: Now, id: &PathId, runs: Option<WaitingRuns>) {
+        self.change(id, |former| {
+            let runs = runs?;
+            Some(match former.filter(|former| former.runs.due == runs.due) {
+                Some(former) if former.runs.app.version == runs.app.version => {
+                    Entry { runs, ..former }
+                }
+                Some(former) => Entry { runs, misfit: None, ..former },
+                None => Entry { runs, since_ns: now.mono_ns, misfit: None },
+            })
+        });
+    }
+
+    /// Stores the result of a trial. A gang that does not fit lets the later gangs pass.
+    pub fn set_misfit(&mut self, now: Now, id: &PathId, misfit: Option<GangMisfit>) {
+        let misfit = misfit.map(|misfit| (misfit, now.mono_ns));
+        self.change(id, |former| Some(Entry { misfit, ..former? }));
+    }
+
+    /// Lets the wait of a job's due run begin again. The run keeps its place.
+    pub fn restart_wait(&mut self, now: Now, id: &PathId) {
+        if let Some(entry) = self.entries.get_mut(id) {
+            entry.since_ns = now.mono_ns;
+        }
+    }
+
+    /// Replaces or removes an entry, and wakes the jobs whose turn that begins or ends.
+    fn change(&mut self, id: &PathId, change: impl FnOnce(Option<Entry>) -> Option<Entry>) {
+        let former = self.entries.remove(id);
+        let left = former.as_ref().and_then(place_in_line);
+        let entry = change(former);
+        let joined = entry.as_ref().and_then(place_in_line);
+        self.entries.extend(entry.map(|entry| (id.clone(), entry)));
+        if left == joined {
+            return;
+        }
+
+        if let Some((role, ticket)) = left {
+            self.change_line(role, |line| _ = line.remove(&ticket));
+        }
+        if let Some((role, ticket)) = joined {
+            self.change_line(role, |line| _ = line.insert(ticket));
+        }
+    }
+
+    fn change_line(&mut self, role: String, change: impl FnOnce(&mut BTreeSet<Ticket>)) {
+        let mut line = self.lines.remove(&role).unwrap_or_default();
+        let former_first = line.first().cloned();
+        change(&mut line);
+
+        if former_first.as_ref() != line.first() {
+            self.woken.extend(former_first.iter().chain(line.first()).map(|(_, id)| id.clone()));
+        }
+        if !line.is_empty() {
+            self.lines.insert(role, line);
+        }
+    }
+
+    /// Returns a job that must be examined again.
+    pub fn pop_woken(&mut self) -> Option<PathId> {
+        self.woken.pop_first()
+    }
+
+    /// Returns the gang of a role whose turn it is, and the request of its run.
+    pub fn first(&self, role: &str) -> Option<(&Arc<App>, Timestamp)> {
+        let (requested_at, id) = self.lines.get(role)?.first()?;
+        Some((&self.entries.get(id)?.runs.app, *requested_at))
+    }
+
+    /// Returns the gang that must start before the due run of a job.
+    pub fn predecessor(&self, id: &PathId) -> Option<&PathId> {
+        let entry = self.entries.get(id)?;
+        let own = entry.ticket()?;
+        let first = self.lines.get(&entry.runs.app.role)?.first()?;
+        (*first < own).then_some(&first.1)
+    }
+
+    pub fn is_due(&self, id: &PathId) -> bool {
+        self.entries.get(id).is_some_and(|entry| entry.runs.due.is_some())
+    }
+
+    /// Returns the time for which a job's due run has waited, if that run gets offers.
+    pub fn waiting_time(&self, now: Now, id: &PathId) -> Option<Duration> {
+        let entry = self.entries.get(id).filter(|entry| self.is_unblocked(entry))?;
+        Some(now.since(entry.since_ns))
+    }
+
+    pub fn misfit(&self, id: &PathId) -> Option<&GangMisfit> {
+        self.entries.get(id)?.misfit.as_ref().map(|(misfit, _)| misfit)
+    }
+
+    /// Returns the number of waiting runs that the other jobs of its role have requested before a
+    /// run of `app`.
+    pub fn count_ahead(&self, app: &App, requested_at: Timestamp) -> usize {
+        let mut count = 0;
+        for (id, Entry { runs, misfit, .. }) in &self.entries {
+            if *id != app.id && runs.app.role == app.role && misfit.is_none() {
+                let requests = runs.due.iter().chain(&runs.later);
+                count += requests.filter(|time| (**time, id) < (requested_at, &app.id)).count();
+            }
+        }
+        count
+    }
+
+    /// Returns the time until the first gang has waited for `limit`; `None` if no run is due.
+    pub fn time_until_overdue(&self, now: Now, limit: Duration) -> Option<Duration> {
+        let since_ns = self.unblocked().map(|entry| entry.since_ns).min()?;
+        Some(limit.saturating_sub(now.since(since_ns)))
+    }
+
+    /// Returns the gangs that have waited for `limit`, the oldest first. The gangs that did not fit
+    /// come last, and take turns.
+    pub fn overdue(&self, now: Now, limit: Duration) -> Vec<Arc<App>> {
+        let overdue = self.unblocked().filter(|entry| now.since(entry.since_ns) >= limit);
+        let mut overdue = Vec::from_iter(overdue);
+        overdue.sort_by_key(|entry| {
+            (entry.misfit.as_ref().map(|(_, tried_at_ns)| *tried_at_ns), entry.runs.due)
+        });
+        overdue.into_iter().map(|entry| entry.runs.app.clone()).collect()
+    }
+
+    /// Returns the entries whose due runs get offers.
+    fn unblocked(&self) -> impl Iterator<Item = &Entry> {
+        self.entries.values().filter(|entry| self.is_unblocked(entry))
+    }
+
+    fn is_unblocked(&self, entry: &Entry) -> bool {
+        entry.runs.due.is_some() && self.predecessor(&entry.runs.app.id).is_none()
+    }
+}
+
+/// Returns the role and the ticket of an entry that holds later gangs back.
+fn place_in_line(entry: &Entry) -> Option<(String, Ticket)> {
+    if entry.misfit.is_some() {
+        return None;
+    }
+    Some((entry.runs.app.role.clone(), entry.ticket()?))
+}

@@ -1,0 +1,207 @@
+//! Places all tasks of a gang on the master's list of agents.
+
+use std::collections::BTreeMap;
+
+use mezzo_apps_model::App;
+use mezzo_toolkit::{
+    AcceptedResources, Demand, ListedAgent, Mismatch, OfferPool, Operator, Placement, Rejections,
+};
+use mezzo_types::{AgentId, Quantities, Resources};
+
+use super::{AppUsage, Listing, is_available};
+use crate::context::Context;
+use crate::offer::Offer;
+use crate::quota::{Shortage, quantities_of};
+use crate::reservation_id::ReservationId;
+use crate::workload::check_machine;
+
+/// The number of a gang's tasks on each agent.
+pub(crate) type Places = BTreeMap<AgentId, u32>;
+
+/// The reason why a gang cannot start, however long it waits.
+#[derive(Clone, Debug, thiserror::Error)]
+pub(crate) enum GangMisfit {
+    #[error("only {fitting} of its {size} tasks fit: {causes}")]
+    Agents { fitting: u32, size: u32, causes: String },
+    #[error("{0}")]
+    Quota(Shortage),
+}
+
+impl GangMisfit {
+    /// Describes the misfit without the quotas of the roles that the caller may not view.
+    pub fn describe(&self, may_view_role: &dyn Fn(&str) -> bool) -> String {
+        match self {
+            GangMisfit::Agents { .. } => self.to_string(),
+            GangMisfit::Quota(shortage) => shortage.describe(may_view_role),
+        }
+    }
+
+    pub fn remedy(&self) -> &'static str {
+        match self {
+            GangMisfit::Agents { .. } => "ask for fewer or smaller tasks, or add agents",
+            GangMisfit::Quota(_) => {
+                "ask for fewer or smaller tasks, or have the limit raised with `mezzo quota set`"
+            }
+        }
+    }
+}
+
+/// An agent that suits the gang, given room and a place within the constraints.
+struct Candidate {
+    /// The resources that the gang could have now.
+    free: OfferPool,
+    /// The resources that the gang gets if it waits long enough.
+    attainable: OfferPool,
+}
+
+pub(crate) struct GangTrial<'a> {
+    app: &'a App,
+    size: u32,
+    task: Demand,
+    listing: &'a Listing,
+    cx: &'a Context,
+    rejections: Rejections,
+}
+
+impl<'a> GangTrial<'a> {
+    /// Returns `None` if `app` is no gang.
+    pub fn new(app: &'a App, listing: &'a Listing, cx: &'a Context) -> Option<GangTrial<'a>> {
+        let size = app.gang()?.size;
+        let rejections = Rejections::default();
+        Some(GangTrial { app, size, task: app.demand(), listing, cx, rejections })
+    }
+
+    /// Checks that the gang would fit if the cluster had no other task, and all agents worked.
+    pub fn check_empty_cluster(mut self) -> Result<(), GangMisfit> {
+        self.check_limits(&BTreeMap::new())?;
+        // The resources of the missing agents are unknown.
+        if self.listing.agents.is_empty() || !self.listing.absent.is_empty() {
+            return Ok(());
+        }
+
+        let mut candidates = Vec::new();
+        for agent in &self.listing.agents {
+            let offer = Offer::imagine(agent, &self.app.role, &agent.capacity);
+            let mut mismatches = self.check_agent(&offer);
+            mismatches.retain(|mismatch| !matches!(mismatch, Mismatch::Problem { .. }));
+
+            if mismatches.is_empty() {
+                let pool = offer.pool();
+                candidates.push(Candidate { free: pool.clone(), attainable: pool.clone() });
+            } else {
+                self.rejections.record(offer.agent(), mismatches);
+            }
+        }
+        self.place(&candidates).map(drop)
+    }
+
+    /// Chooses the agents on which the gang fits once only apps run there. Prefers free resources,
+    /// and then the agents of the `former` choice.
+    pub fn find_places(mut self, apps: &AppUsage, former: &Places) -> Result<Places, GangMisfit> {
+        self.check_limits(&apps.by_role)?;
+
+        let available = self.listing.agents.iter().filter(|agent| is_available(agent, self.cx));
+        let mut agents = Vec::from_iter(available);
+        agents.sort_by_key(|agent| !former.contains_key(&agent.id));
+
+        let mut candidates = Vec::new();
+        for agent in agents {
+            let offer = self.imagine_unreserved(agent, &agent.free);
+            let mismatches = self.check_agent(&offer);
+            if !mismatches.is_empty() {
+                self.rejections.record(offer.agent(), mismatches);
+                continue;
+            }
+
+            let mut attainable = self.imagine_unreserved(agent, &agent.total).pool().clone();
+            for demand in apps.by_agent.get(&agent.id).into_iter().flatten() {
+                attainable.set_aside(demand);
+            }
+            candidates.push(Candidate { free: offer.pool().clone(), attainable });
+        }
+        self.place(&candidates)
+    }
+
+    /// Returns an offer in which the reservation for gangs counts as free.
+    fn imagine_unreserved(&self, agent: &ListedAgent, resources: &Resources) -> Offer {
+        let role = &self.app.role;
+        let owner = self.cx.engine.labels(&ReservationId::Gang(role.clone()));
+        let reserved = resources.filter(|resource| owner.owns(resource));
+        Offer::imagine(agent, role, &(resources.without(&reserved) + reserved.pop_reservation()))
+    }
+
+    fn check_limits(&self, consumed: &BTreeMap<String, Quantities>) -> Result<(), GangMisfit> {
+        // A reservation counts against the quota whether it is used or not.
+        if self.task.accepted == AcceptedResources::Reserved {
+            return Ok(());
+        }
+
+        let role = &self.app.role;
+        let needed = quantities_of(&self.task, self.size);
+        let quotas = self.listing.quotas.with_consumption(role, consumed);
+        let shortage = Shortage::find(&quotas, role, &needed, &Quantities::new());
+        shortage.map_or(Ok(()), |shortage| Err(GangMisfit::Quota(shortage)))
+    }
+
+    fn check_agent(&self, offer: &Offer) -> Vec<Mismatch> {
+        let mut mismatches =
+            check_machine(self.app, &self.app.task_network(), offer.agent(), self.cx);
+        mismatches.extend(offer.check_agent_support(self.app));
+        mismatches
+    }
+
+    fn place(&mut self, candidates: &[Candidate]) -> Result<Places, GangMisfit> {
+        let mut fitting: u32 = 0;
+        for group in self.divide(candidates) {
+            let places = self.spread(&group);
+            fitting = fitting.max(places.values().sum());
+            if fitting == self.size {
+                return Ok(places);
+            }
+        }
+
+        let causes = self.rejections.summary().unwrap_or_else(|| "no agent is active".to_owned());
+        Err(GangMisfit::Agents { fitting, size: self.size, causes })
+    }
+
+    /// Returns the groups of agents that may share the gang. `CLUSTER` without a value ties all
+    /// tasks to the first task's value, so each value needs its own try.
+    fn divide<'c>(&self, candidates: &'c [Candidate]) -> Vec<Vec<&'c Candidate>> {
+        let mut ties = self.app.plain_constraints();
+        ties.retain(|constraint| *constraint.operator() == Operator::Cluster(None));
+
+        let mut positions = BTreeMap::new();
+        let mut groups: Vec<Vec<_>> = Vec::new();
+        for candidate in candidates {
+            let agent = candidate.free.agent();
+            let values = Vec::from_iter(ties.iter().map(|tie| agent.field(tie.field())));
+            let position = *positions.entry(values).or_insert_with(|| {
+                groups.push(Vec::new());
+                groups.len() - 1
+            });
+            groups[position].push(candidate);
+        }
+        groups
+    }
+
+    /// Places as many tasks as possible: first on free resources, then on attainable resources.
+    fn spread(&mut self, group: &[&Candidate]) -> Places {
+        let GangTrial { app, size, task, rejections, .. } = self;
+        let mut placement =
+            Placement::new([app.plain_constraints(), app.pattern_constraints()].concat());
+        let mut free = Vec::from_iter(group.iter().map(|agent| agent.free.clone()));
+        let mut attainable = Vec::from_iter(group.iter().map(|agent| agent.attainable.clone()));
+
+        let mut missing = *size as usize;
+        for (position, _) in placement.spread(&mut free, task, *size, |_, _| ()).take(missing) {
+            attainable[position].set_aside(task);
+            missing -= 1;
+        }
+
+        let later = placement.spread(&mut attainable, task, *size, |agent, mismatches| {
+            rejections.record(agent, mismatches);
+        });
+        later.take(missing).for_each(drop);
+        placement.agents().map(|agent| (agent.clone(), placement.instances_on(agent))).collect()
+    }
+}

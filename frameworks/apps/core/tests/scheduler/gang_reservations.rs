@@ -1,0 +1,273 @@
+//! The resources that are kept for a gang that has waited long.
+
+use std::time::Duration;
+
+use mezzo_apps_core::{Change, Command};
+use mezzo_proto::v1::TaskState::{TaskFailed, TaskFinished};
+use mezzo_types::Resources;
+use serde_json::{Value, json};
+
+use crate::gangs::{TRAIN, cluster, gang};
+use crate::run_queue::{finish, request, start_with, waits};
+use crate::world::{Records, World, app, id};
+use crate::{network, operations};
+
+const SMALL: &str = "/small";
+
+/// Returns a job that replaces each of its tasks at once. A task needs half an agent.
+fn small_tasks(parallelism: u32) -> Value {
+    let job = json!({"completions": 1000, "parallelism": parallelism});
+    json!({"id": SMALL, "cmd": "endless", "cpus": 8, "portDefinitions": [], "mezzo": {"job": job}})
+}
+
+/// Fills two agents' worth of CPUs with small tasks, and requests a gang that needs as much.
+fn starve(mut world: World) -> World {
+    request(&mut world, small_tasks(4));
+    request(&mut world, gang(2, 0));
+    world
+}
+
+/// Returns a world whose gang has reserved the CPUs of one small task.
+fn reserving() -> World {
+    let mut world = starve(cluster(2));
+    world.run(600.0);
+    end_small_task(&mut world);
+    assert_eq!((reserved_cpus(&world), world.ids(SMALL).len()), (8.0, 3));
+    world
+}
+
+fn end_small_task(world: &mut World) {
+    world.cluster.report(&world.ids(SMALL)[0], TaskFinished);
+    world.run(10.0);
+}
+
+fn reserved_cpus(world: &World) -> f64 {
+    world.cluster.unused_reservations().cpus().to_f64()
+}
+
+/// Checks that neither a reservation nor its records remain.
+fn assert_no_leak(world: &mut World) {
+    world.run(130.0);
+    assert_eq!(world.cluster.unused_reservations(), Resources::new());
+    let is_left = |key: &&String| key.starts_with("gang:") || key.starts_with("sites:");
+    assert_eq!(world.records.keys().find(is_left), None);
+}
+
+/// Returns the records of a reservation, and of a run with variables.
+pub fn records() -> Records {
+    let mut world = reserving();
+    world.put(&[json!({"id": "/sweep", "cmd": "endless", "mezzo": {"job": {}}})]);
+    start_with(&mut world, "/sweep", &[("RATE", "0.1")]).unwrap();
+
+    let is_of_queue = |key: &str| key.starts_with("gang:") || key.starts_with("sites:");
+    world.records.retain(|key, _| is_of_queue(key) || key.contains("sweep"));
+    world.records
+}
+
+#[test]
+fn gang_gets_the_resources_of_small_tasks_after_its_wait() {
+    let mut world = starve(cluster(2));
+    for _ in 0..8 {
+        end_small_task(&mut world);
+        assert_eq!((world.ids(SMALL).len(), reserved_cpus(&world)), (4, 0.0));
+    }
+
+    world.run(520.0);
+    for expected in [8.0, 16.0, 24.0] {
+        end_small_task(&mut world);
+        assert_eq!(reserved_cpus(&world), expected);
+    }
+    let wait = &waits(&world, TRAIN)[0];
+    assert!(wait.starts_with("1: keeps resources on 2 agents as they become free"), "{wait}");
+    assert!(wait.ends_with("its reservation is complete on 1 agent"), "{wait}");
+    assert!(world.explain(SMALL).contains("a waiting gang keeps resources on 2 agents"));
+
+    end_small_task(&mut world);
+    assert_eq!((world.ids(TRAIN).len(), world.ids(SMALL).len()), (2, 0));
+
+    // The tasks run on the reservation, which returns long after the gang's turn.
+    world.run(7200.0);
+    world.fail_over();
+    finish(&mut world, TRAIN);
+    assert_eq!(world.ids(SMALL).len(), 4);
+    assert_no_leak(&mut world);
+}
+
+#[test]
+fn small_tasks_keep_the_resources_that_the_gang_does_not_need() {
+    let mut world = cluster(3);
+    request(&mut world, small_tasks(6));
+    request(&mut world, gang(2, 0));
+    world.run(600.0);
+
+    for task in world.ids(SMALL) {
+        world.cluster.report(&task, TaskFinished);
+        world.run(10.0);
+    }
+    assert_eq!((world.ids(TRAIN).len(), world.ids(SMALL).len()), (2, 2));
+}
+
+#[test]
+fn reservation_ends_at_its_limit_also_across_a_failover() {
+    let mut world = reserving();
+    world.run(3000.0);
+    world.fail_over();
+    world.run(500.0);
+    assert_eq!((reserved_cpus(&world), world.ids(SMALL).len()), (8.0, 3));
+
+    world.run(100.0);
+    assert_eq!(world.ids(SMALL).len(), 4);
+    assert_no_leak(&mut world);
+
+    // The gang gets another turn.
+    world.run(480.0);
+    end_small_task(&mut world);
+    assert_eq!(reserved_cpus(&world), 8.0);
+}
+
+#[test]
+fn clock_that_is_set_back_does_not_extend_a_reservation_without_bound() {
+    let mut world = cluster(2);
+    world.clock_error = Duration::from_secs(30 * 86_400);
+    let mut world = starve(world);
+    world.run(600.0);
+    end_small_task(&mut world);
+
+    world.clock_error = Duration::ZERO;
+    world.fail_over();
+    world.run(3610.0);
+    assert_no_leak(&mut world);
+}
+
+#[test]
+fn reservation_gives_way_to_the_replacement_of_an_instance() {
+    let mut world = cluster(3);
+    request(&mut world, app("/web", 1, json!({"cpus": 16})));
+    let mut world = starve(world);
+    world.run(600.0);
+    for (agent, task) in world.tasks(SMALL, |task| (task.agent, task.id)) {
+        if agent == 1 {
+            world.cluster.report(&task, TaskFinished);
+        }
+    }
+    world.run(10.0);
+    assert_eq!(reserved_cpus(&world), 16.0);
+
+    world.cluster.set_deactivated(0, true);
+    world.cluster.report(&world.ids("/web")[0], TaskFailed);
+    world.run(5.0);
+    assert_eq!(world.tasks("/web", |task| task.agent), [1]);
+}
+
+#[test]
+fn gang_that_gives_way_still_keeps_small_tasks_off() {
+    let mut world = reserving();
+    request(&mut world, app("/huge", 1, json!({"cpus": 64})));
+    world.run(5.0);
+    assert_eq!((reserved_cpus(&world), world.ids(SMALL).len()), (0.0, 3));
+    assert!(waits(&world, TRAIN)[0].contains("gives way"));
+
+    world.change(Change::RemoveApp(id("/huge")));
+    world.run(15.0);
+    assert_eq!(reserved_cpus(&world), 8.0);
+}
+
+#[test]
+fn reservation_gives_way_to_a_backup() {
+    let mut world = operations::shop();
+    network::enable(&mut world);
+    let home = world.tasks(operations::DB, |task| task.agent)[0];
+    let free_cpus = |world: &World| world.cluster.agents[home].free.unreserved().cpus().to_f64();
+
+    let mut definition = gang(3, 0);
+    definition["cpus"] = json!(free_cpus(&world));
+    request(&mut world, small_tasks(1));
+    request(&mut world, definition);
+    world.run(610.0);
+    assert_eq!(free_cpus(&world), 0.0);
+
+    operations::succeed(&mut world, operations::back_up());
+}
+
+#[test]
+fn reservation_gives_way_to_an_unmet_guarantee() {
+    let mut world = reserving();
+    world.cluster.cpu_deficit = Some(4.0);
+    world.run(21.0);
+    assert_eq!(reserved_cpus(&world), 0.0);
+}
+
+#[test]
+fn job_that_has_waited_longer_than_the_gang_goes_first() {
+    let mut world = cluster(2);
+    request(&mut world, small_tasks(4));
+    request(&mut world, json!({"id": "/old", "cmd": "endless", "cpus": 8, "mezzo": {"job": {}}}));
+    request(&mut world, gang(2, 0));
+    world.run(600.0);
+
+    end_small_task(&mut world);
+    assert_eq!(world.ids("/old").len(), 1);
+}
+
+#[test]
+fn preemptible_gang_keeps_its_part_of_the_limit_without_reserving() {
+    let mut world = cluster(3);
+    world.cluster.is_preemptible = true;
+    request(&mut world, small_tasks(4));
+    world.cluster.cpu_limit = Some(32.0);
+    request(&mut world, gang(2, 0));
+    world.run(600.0);
+
+    for left in (0..4).rev() {
+        assert!(world.cluster.unused_reservations().is_empty());
+        end_small_task(&mut world);
+        assert_eq!(world.ids(SMALL).len(), left);
+    }
+    assert_eq!(world.tasks(TRAIN, |task| task.resources.unreserved() == task.resources), [true; 2]);
+}
+
+#[test]
+fn no_end_of_a_gang_leaks_its_reservation_wherever_the_scheduler_crashes() {
+    let ends: [fn(&mut World); 2] = [
+        |world| world.execute(Command::StopRuns(id(TRAIN))).unwrap(),
+        |world| drop(world.change(Change::RemoveApp(id(TRAIN)))),
+    ];
+    for (end, effects) in ends.into_iter().flat_map(|end| (0..6).map(move |count| (end, count))) {
+        let mut world = reserving();
+        end(&mut world);
+        world.crash_after = Some(effects);
+        assert_no_leak(&mut world);
+        assert_eq!(world.ids(SMALL).len(), 4);
+    }
+}
+
+#[test]
+fn reservation_on_an_unreachable_agent_is_freed_when_it_returns() {
+    let mut world = reserving();
+    for agent in 0..2 {
+        world.cluster.set_unreachable(agent, true);
+    }
+    world.change(Change::RemoveApp(id(SMALL)));
+    world.change(Change::RemoveApp(id(TRAIN)));
+    world.run(600.0);
+    world.fail_over();
+    world.run(600.0);
+
+    for agent in 0..2 {
+        world.cluster.set_unreachable(agent, false);
+    }
+    assert_no_leak(&mut world);
+}
+
+#[test]
+fn reservation_that_a_backup_lacks_is_freed() {
+    let backup = cluster(2).records;
+    let mut world = reserving();
+    for task in world.ids(SMALL) {
+        world.cluster.report(&task, TaskFinished);
+    }
+
+    world.restore(&backup);
+    world.run(3600.0);
+    assert_no_leak(&mut world);
+}
