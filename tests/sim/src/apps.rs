@@ -13,6 +13,7 @@
 //! | `fairness` | The checks of `guarantee-honoured` and `eviction-used` |
 //! | `journal` | The check of `journal-is-true` |
 //! | `false_alarms` | The check of `suspicion-harmless` |
+//! | `gangs`, `trainer` | The scenario of tier 4, and the requests about its gangs |
 //!
 //! A run deploys every [`Feature`], and injects the faults of tier 1 while users try all
 //! [`ACTIONS`]. It then makes a few more changes, one at a time and without faults, and checks the
@@ -24,6 +25,7 @@ mod definitions;
 mod developer;
 mod fairness;
 mod false_alarms;
+mod gangs;
 mod inventory;
 mod journal;
 mod master_parts;
@@ -33,6 +35,7 @@ pub(crate) mod scheduler;
 mod services;
 mod shell;
 mod traffic;
+mod trainer;
 mod users;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -47,6 +50,7 @@ pub use self::definitions::Feature;
 use self::definitions::{BATCH, DRIVER, plain_app};
 use self::developer::Developer;
 use self::fairness::Evictions;
+pub use self::gangs::GANG_ACTIONS;
 pub(crate) use self::master_parts::{HEARTBEAT_SILENCE, MasterParts, Observation, Report};
 use self::operator::Operator;
 pub(crate) use self::rules::Rules;
@@ -107,20 +111,41 @@ pub fn run_with(
     };
     world.before_turn = before_turn;
 
-    let scenario = || {
-        start(&mut world, &mut rng);
+    play(world, Tier::Apps, seed, steps, |world| {
+        start(world, &mut rng);
         if has_only_false_alarms {
-            false_alarms::simulate(&mut world, &mut rng, faults);
+            false_alarms::simulate(world, &mut rng, faults);
         } else {
-            simulate(&mut world, &mut rng, faults);
+            simulate(world, &mut rng, faults);
         }
-    };
-    if let Err(panic) = catch_unwind(AssertUnwindSafe(scenario)) {
+    })
+}
+
+/// Runs `seed` of tier 4, with one fault for every six `steps`.
+pub fn run_gangs(seed: u64, steps: u64, keep_trace: bool) -> Outcome {
+    let mut rng = Rng::new(seed, 0);
+    let mut world = new_world(&mut rng, keep_trace);
+    world.has_cluster_network = true;
+
+    play(world, Tier::Gangs, seed, steps, |world| {
+        start(world, &mut rng);
+        gangs::simulate(world, &mut rng, steps / STEPS_PER_FAULT);
+    })
+}
+
+fn play(
+    mut world: World,
+    tier: Tier,
+    seed: u64,
+    steps: u64,
+    scenario: impl FnOnce(&mut World),
+) -> Outcome {
+    if let Err(panic) = catch_unwind(AssertUnwindSafe(|| scenario(&mut world))) {
         world.monitor.fail("no-panic", panic_text(&*panic));
     }
 
     Outcome {
-        tier: Tier::Apps,
+        tier,
         seed,
         steps,
         failure: world.monitor.take_failure(),

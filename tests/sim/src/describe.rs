@@ -9,6 +9,8 @@ use mezzo_proto::storage::v1::command::Command as Kind;
 use mezzo_proto::v1;
 use mezzo_proto::v1::scheduler::{Call, Event, call, event};
 
+use crate::fact::operations_of;
+
 pub(crate) fn status(status: &v1::TaskStatus) -> String {
     let mut text = format!("{} {}", status.task_id.value, &status.state().as_str_name()[5..]);
     if let Some(uuid) = &status.uuid {
@@ -160,6 +162,11 @@ pub(crate) fn event(event: &Event) -> String {
             }
             text
         }
+        event::Type::CommitResult => {
+            let Some(result) = &event.commit_result else { return "COMMIT_RESULT".to_owned() };
+            let outcome = result.conflicts.first().map_or("placed", |conflict| conflict.message());
+            format!("COMMIT_RESULT {} {outcome}", result.id)
+        }
         event::Type::Error => {
             let message = event.error.as_ref().map(|error| error.message.as_str());
             format!("ERROR {}", message.unwrap_or_default())
@@ -185,6 +192,12 @@ pub(crate) fn call(call: &Call) -> String {
                 if operation.launch.is_none() {
                     let _ = write!(text, " {}", operation.r#type().as_str_name());
                 }
+            }
+        }
+        call::Type::Commit => {
+            let launches = operations_of(call).flat_map(|operation| &operation.launch);
+            for task in launches.flat_map(|launch| &launch.task_infos) {
+                let _ = write!(text, " +{}@{}", task.task_id.value, task.agent_id.value);
             }
         }
         call::Type::Decline => {

@@ -6,6 +6,7 @@ use mezzo_master_core::{Registry, ViewChange};
 use mezzo_proto::internal::v1::agent_to_master::Message as ToMaster;
 use mezzo_proto::internal::v1::master_to_agent::Message as ToAgent;
 use mezzo_proto::storage::v1::Command;
+use mezzo_proto::v1::offer::Operation;
 use mezzo_proto::v1::scheduler::{Call, Event};
 use mezzo_types::{ContainerId, FrameworkId, Resource, Resources};
 
@@ -20,12 +21,21 @@ pub(crate) fn key_of(spec: &ContainerSpec) -> TaskKey {
     (spec.framework_id.to_string(), id.to_owned())
 }
 
+/// Returns the operations of an ACCEPT or a COMMIT.
+pub(crate) fn operations_of(call: &Call) -> impl Iterator<Item = &Operation> {
+    let accepted = call.accept.iter().flat_map(|accept| &accept.operations);
+    let agents = call.commit.iter().flat_map(|commit| &commit.agents);
+    accepted.chain(agents.flat_map(|agent| &agent.operations))
+}
+
 /// An event that the invariant checkers observe. The `agent`, `framework` and `master` fields are
 /// indices that the simulation assigns. Each start of a master gets a new index.
 #[derive(Debug)]
 pub enum Fact<'a> {
     /// An event is about to be handled. `queued_events` more events are in the queue.
     Step { now_ns: u64, queued_events: usize },
+    /// A fault begins, whose effects may last for a while.
+    Fault,
     /// A master became leader and recovered from the log.
     BecameLeader { master: usize, term: u64, registry: &'a Registry },
     /// A master updated its view, which is the copy of its state from which it answers read-only

@@ -113,6 +113,7 @@ impl World {
         let Some(index) = self.faults.rng.weighted(&self.faults.weights) else { return };
         let kind = WEIGHTS[index].0;
         self.note(format_args!("fault: {kind:?}"));
+        self.monitor.observe(&Fact::Fault);
         self.apply_fault(kind);
     }
 

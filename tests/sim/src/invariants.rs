@@ -4,10 +4,12 @@
 //! to trust the state machines of master and agent. In addition, each state machine's own
 //! `check_invariants` runs after every input.
 
+mod attempt_alone;
 mod bounded;
 mod commit_atomic;
 pub mod deterministic;
 mod eviction_allowed;
+mod gang_whole;
 mod limits_enforced;
 mod memory_fits;
 mod no_double_offer;
@@ -15,9 +17,11 @@ mod no_task_lost;
 mod no_volume_lost;
 mod one_leader;
 mod persist_before_confirm;
+mod ranks;
 mod tasks_survive_restarts;
 mod updates_in_order;
 
+pub(crate) use self::gang_whole::PARTIAL_AFTER_FAULT_MAX_NS;
 use crate::fact::Fact;
 use crate::world::World;
 
@@ -75,6 +79,8 @@ impl Default for Monitor {
             Box::<bounded::Bounded>::default(),
             Box::<eviction_allowed::EvictionAllowed>::default(),
             Box::<memory_fits::MemoryFits>::default(),
+            Box::<gang_whole::GangWhole>::default(),
+            Box::<attempt_alone::AttemptAlone>::default(),
         ];
         Monitor { invariants, failure: None }
     }

@@ -3,6 +3,7 @@
 //! Tier 1 runs the real master, allocator and agent cores against models of disks, hosts and the
 //! network. Tier 2, in [`masters`], runs groups of masters with the real replicated log. Tier 3, in
 //! [`apps`], adds both real schedulers, the masters' store and the failure detector to tier 1.
+//! Tier 4 runs gangs in the cluster of tier 3.
 //!
 //! | Module | Content |
 //! |---|---|

@@ -7,7 +7,8 @@ use std::time::Instant;
 
 use mezzo_tests_sim::{Outcome, STEPS, Tier};
 
-const USAGE: &str = "usage: mezzo-sim [--tier 1|2|3] [--seed N] [--count N] [--steps N] [--trace]";
+const USAGE: &str =
+    "usage: mezzo-sim [--tier 1|2|3|4] [--seed N] [--count N] [--steps N] [--trace]";
 
 /// The command-line arguments.
 struct Arguments {
@@ -43,7 +44,8 @@ fn parse_arguments(mut words: impl Iterator<Item = String>) -> Result<Arguments,
                     1 => Tier::Cores,
                     2 => Tier::Masters,
                     3 => Tier::Apps,
-                    other => return Err(format!("unknown tier {other}; must be 1, 2 or 3")),
+                    4 => Tier::Gangs,
+                    other => return Err(format!("unknown tier {other}; must be between 1 and 4")),
                 }
             }
             "--seed" => arguments.first_seed = number()?,

@@ -30,6 +30,8 @@ pub enum Tier {
     Masters,
     /// `Cores` with both real schedulers in place of simulated frameworks; see [`apps`].
     Apps,
+    /// `Apps` with gangs in place of apps and services; see [`apps::run_gangs`].
+    Gangs,
 }
 
 impl Tier {
@@ -38,13 +40,14 @@ impl Tier {
             Tier::Cores => run(seed, steps, keep_trace),
             Tier::Masters => masters::run(seed, steps, keep_trace, Disks::Faulty),
             Tier::Apps => apps::run(seed, steps, keep_trace),
+            Tier::Gangs => apps::run_gangs(seed, steps, keep_trace),
         }
     }
 
     /// Returns the unit of [`Outcome::work`].
     pub fn work_unit(self) -> &'static str {
         match self {
-            Tier::Cores | Tier::Apps => "launches",
+            Tier::Cores | Tier::Apps | Tier::Gangs => "launches",
             Tier::Masters => "reads and writes",
         }
     }
@@ -71,6 +74,7 @@ impl Outcome {
             Tier::Cores => "",
             Tier::Masters => "--tier 2 ",
             Tier::Apps => "--tier 3 ",
+            Tier::Gangs => "--tier 4 ",
         };
         format!("cargo xtask sim {tier}--seed {} --steps {}", self.seed, self.steps)
     }

@@ -189,6 +189,8 @@ pub struct World {
     pub(crate) shells: BTreeMap<SchedulerId, Shell>,
     pub(crate) rules: Rules,
     pub(crate) traffic: Traffic,
+    /// True if the app scheduler is told of a cluster network, which gangs need. No packets flow.
+    pub(crate) has_cluster_network: bool,
     pub(crate) before_turn: Box<dyn Fn(SchedulerId)>,
     pub(crate) faults: Faults,
     pub(crate) trace: Trace,
@@ -238,6 +240,7 @@ impl World {
             shells: BTreeMap::new(),
             rules: Rules::default(),
             traffic: Traffic::default(),
+            has_cluster_network: false,
             before_turn: Box::new(|_| ()),
             faults: Faults::new(rng.fork(4), steps),
             trace: Trace::new(keep_trace),

@@ -17,6 +17,7 @@ use std::time::Duration;
 
 use mezzo_apps_model::{App, PathId, Timestamp};
 use mezzo_instances::Reservation;
+use mezzo_instances::deliberate_bug::{Bug, is_on};
 use mezzo_toolkit::Demand;
 use mezzo_types::{AgentId, Quantities, UNRESERVED_ROLE};
 use serde::{Deserialize, Serialize};
@@ -308,7 +309,7 @@ impl GangReservation {
         if let Some(holder) = holder {
             surplus.subtract_all(&holder.wanted(&offer.agent().id));
         }
-        if surplus.is_empty() {
+        if surplus.is_empty() || is_on(Bug::KeepsGangReservations) {
             return kept;
         }
 

@@ -179,6 +179,6 @@ pub(super) fn is_crashing(app: &App) -> bool {
     app.cmd == Some(CRASHING.to_string())
 }
 
-fn command(rng: &mut Rng, run_time_ms: Option<u64>) -> Value {
+pub(super) fn command(rng: &mut Rng, run_time_ms: Option<u64>) -> Value {
     json!(Behaviour { run_time_ms, exit_code: 0, exits_on_sigterm: rng.chance(80) }.to_string())
 }

@@ -6,6 +6,7 @@ use mezzo_agent_container::CommandExit;
 use mezzo_apps_core::{Change, Command, Error, Input, Instance, Scheduler};
 use mezzo_apps_model::api::{ApplyMode, StartRun, VolumeState};
 use mezzo_apps_model::{App, Definitions, PathId};
+use mezzo_types::ContainerId;
 use serde_json::{Value, json};
 
 use super::app_api::AppApi;
@@ -231,17 +232,26 @@ fn change_traffic(id: PathId, api: &mut AppApi, rng: &mut Rng) {
 
 /// Ends an instance's process, or cuts its machine off. Returns `None` if it has no container.
 fn strike(action: AppAction, instance: &Instance, world: &mut World, rng: &mut Rng) -> Option<()> {
+    let (agent, container) = find_container(instance, world)?;
+    if action == AppAction::CrashInstance {
+        world.command_ends(agent, &container, CommandExit::Status(9));
+    } else {
+        cut_off(agent, world, rng);
+    }
+    Some(())
+}
+
+/// Returns the machine and the container of an instance.
+pub(super) fn find_container(instance: &Instance, world: &World) -> Option<(usize, ContainerId)> {
     let agent =
         world.agents.iter().position(|agent| agent.info.hostname == instance.agent.hostname)?;
     let mut containers = world.agents[agent].host.containers.iter();
     let (id, _) =
         containers.find(|(_, container)| container.key.1 == instance.task_id().as_str())?;
+    Some((agent, id.clone()))
+}
 
-    if action == AppAction::CrashInstance {
-        world.command_ends(agent, &id.clone(), CommandExit::Status(9));
-    } else {
-        world.agents[agent].unreachable_until = world.now_ns + rng.between(5_000, 40_000) * MS;
-        world.break_connections(Client::Agent(agent));
-    }
-    Some(())
+pub(super) fn cut_off(agent: usize, world: &mut World, rng: &mut Rng) {
+    world.agents[agent].unreachable_until = world.now_ns + rng.between(5_000, 40_000) * MS;
+    world.break_connections(Client::Agent(agent));
 }

@@ -1,4 +1,4 @@
-//! The part of the master's view that schedulers read after a restore.
+//! The part of the master's view that schedulers read after a restore, or to find room for a gang.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use mezzo_proto::v1;
 use mezzo_proto::v1::master::response::get_agents::{Agent, Away};
 use mezzo_proto::v1::master::response::get_executors::Executor;
 use mezzo_proto::v1::master::response::{GetAgents, GetState, GetTasks};
-use mezzo_types::{AgentId, ExecutorId, TaskId};
+use mezzo_types::{AgentId, ExecutorId, TaskId, is_terminal};
 
 /// The ids of the two schedulers have different forms, so the keys need no framework id.
 #[derive(Default)]
@@ -20,10 +20,11 @@ pub(super) struct Inventory {
 impl Inventory {
     pub(super) fn apply(&mut self, change: &ViewChange) {
         match change {
-            ViewChange::Agent { info, state, total, .. } => {
+            ViewChange::Agent { info, state, total, deactivated, .. } => {
                 let Some(id) = change.agent_id() else { return };
                 let agent = Agent {
                     agent_info: info.clone(),
+                    active: *state == AgentState::Active && !deactivated,
                     total_resources: total.clone(),
                     ..Agent::default()
                 };
@@ -73,6 +74,18 @@ impl Inventory {
             self.tasks.values().filter(|task| task.state() != v1::TaskState::TaskUnreachable);
         let tasks = GetTasks { tasks: reachable.cloned().collect(), ..GetTasks::default() };
         GetState { get_agents: Some(agents), get_tasks: Some(tasks), ..GetState::default() }
+    }
+
+    /// Returns the answer to GET_AGENTS, which also has the resources of each agent's tasks.
+    pub(super) fn listed_agents(&self) -> GetAgents {
+        let mut listed = self.state().get_agents.unwrap_or_default();
+        for agent in &mut listed.agents {
+            let live = self.tasks.values().filter(|task| {
+                Some(&task.agent_id) == agent.agent_info.id.as_ref() && !is_terminal(task.state())
+            });
+            agent.allocated_resources = live.flat_map(|task| task.resources.clone()).collect();
+        }
+        listed
     }
 
     pub(super) fn executors(&self) -> Vec<Executor> {

@@ -19,6 +19,7 @@ use self::releases::Releases;
 pub(super) use self::values::check_values;
 pub(super) use self::waits::check_waits;
 use super::scheduler::Scheduler;
+use crate::fact::operations_of;
 use crate::invariants::Failure;
 use crate::world::World;
 
@@ -85,7 +86,7 @@ fn decisions(call: &Call) -> Vec<Decision<'_>> {
         decisions.push(Decision::Kill { task: &kill.task_id.value });
     }
 
-    for operation in call.accept.iter().flat_map(|accept| &accept.operations) {
+    for operation in operations_of(call) {
         for task in operation.launch.iter().flat_map(|launch| &launch.task_infos) {
             let volumes = volume_ids(&task.resources);
             let views = viewed_volume_ids(task.container.as_ref()).collect();

@@ -1,6 +1,7 @@
 //! The real state machines of both schedulers, behind the one interface that their shell needs.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use mezzo_apps_core as apps;
 use mezzo_proto::v1;
@@ -60,7 +61,13 @@ impl Scheduler {
     ) -> Self {
         match id {
             SchedulerId::Apps => {
-                let config = apps::Config { preempt: true, ..apps::Config::default() };
+                let config = apps::Config {
+                    preempt: true,
+                    // The defaults would make a run ten times as long.
+                    gang_reserve_after: Duration::from_secs(60),
+                    gang_reserve_for: Duration::from_secs(600),
+                    ..apps::Config::default()
+                };
                 let seed = [rng.draw(), rng.draw()];
                 let core = apps::Scheduler::restore(config, now, seed, records, is_from_backup)
                     .expect("the app scheduler should read its records");
@@ -185,7 +192,7 @@ fn poll_apps(core: &mut apps::Scheduler, world: &mut World) -> Option<Effect> {
             apps::Effect::ReadListing => {
                 let quotas = Capacity::new(world).quota_usage();
                 let Some(parts) = world.leader_parts() else { continue };
-                let agents = parts.inventory().state().get_agents.unwrap_or_default();
+                let agents = parts.inventory().listed_agents();
                 core.handle(now, Input::Listing(apps::Listing::new(agents, quotas).into()));
             }
             apps::Effect::ReadRequests(id) => {
@@ -291,6 +298,7 @@ pub(crate) fn app_input(event: Event) -> Option<apps::Input> {
         }
         event::Type::AgentConditions => Input::AgentConditions(event.agent_conditions?),
         event::Type::Update => Input::Update(event.update?.status),
+        event::Type::CommitResult => Input::CommitResult(event.commit_result?),
         event::Type::Failure => {
             let failure = event.failure.filter(|failure| failure.executor_id.is_none())?;
             Input::AgentRemoved((&failure.agent_id?).into())

@@ -286,9 +286,10 @@ impl Shell {
 
         let source = if is_from_backup { "a backup" } else { "the log" };
         world.note(format_args!("{:?} loads {} records from {source}", self.id, records.len()));
-        let scheduler =
+        let mut scheduler =
             Scheduler::restore(self.id, now(world.now_ns), &mut self.rng, records, is_from_backup);
-        if self.id == SchedulerId::Apps {
+        if let Scheduler::Apps(core) = &mut scheduler {
+            core.set_cluster_network(world.has_cluster_network.then(Default::default));
             self.process.roles = vec![mezzo_apps_core::Config::default().default_role];
             world.rules.releases.forget_all();
         }

@@ -39,7 +39,7 @@ fn passing_run(seed: u64, keep_trace: bool) -> Outcome {
     outcome
 }
 
-fn has_line(trace: &str, pattern: &str) -> bool {
+pub(crate) fn has_line(trace: &str, pattern: &str) -> bool {
     let (first, second) = pattern.split_once('*').unwrap_or((pattern, ""));
     trace.lines().any(|line| line.contains(first) && line.contains(second))
 }

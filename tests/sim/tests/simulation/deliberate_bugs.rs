@@ -98,3 +98,36 @@ mod schedulers {
         check(Bug::KillsStrays, "hold-respected");
     }
 }
+
+/// Each bug of gangs must break its own invariant in tier 4.
+mod gangs {
+    use mezzo_instances::deliberate_bug::{Bug, switch};
+    use mezzo_tests_sim::STEPS;
+    use mezzo_tests_sim::apps::run_gangs;
+
+    fn check(bug: Bug, invariant: &str) {
+        switch(Some(bug));
+        let seed = (0..super::SEEDS).find(|seed| {
+            run_gangs(*seed, STEPS, false).failure.is_some_and(|failure| failure.name == invariant)
+        });
+        switch(None);
+
+        let seed = seed.unwrap_or_else(|| panic!("no seed finds {bug:?}"));
+        assert_eq!(run_gangs(seed, STEPS, false).report(), None);
+    }
+
+    #[test]
+    fn scheduler_spares_ranks() {
+        check(Bug::SparesRanks, "gang-whole");
+    }
+
+    #[test]
+    fn scheduler_overlaps_attempts() {
+        check(Bug::OverlapsAttempts, "attempt-alone");
+    }
+
+    #[test]
+    fn scheduler_keeps_reservations() {
+        check(Bug::KeepsGangReservations, "reservation-ends");
+    }
+}

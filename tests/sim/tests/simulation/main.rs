@@ -2,5 +2,6 @@
 
 mod apps;
 mod deliberate_bugs;
+mod gangs;
 mod masters;
 mod seeds;

@@ -6,6 +6,7 @@
 use mezzo_apps_model::api::Run;
 use mezzo_apps_model::{Gang, Job};
 use mezzo_instances::Stop;
+use mezzo_instances::deliberate_bug::{Bug, is_on};
 use mezzo_proto::v1::task_status::Reason;
 use mezzo_proto::v1::{TaskState, TaskStatus};
 use serde::{Deserialize, Serialize};
@@ -120,8 +121,11 @@ pub(super) fn is_live(rank: &Instance) -> bool {
 
 /// Stops all ranks for good. The gate refuses that during a hold.
 pub(super) fn stop_ranks(instances: &mut Instances, cx: &mut Context) {
-    for id in instances.ids(|rank| rank.goal == Goal::Running) {
+    for id in instances.ids(|rank| rank.goal == Goal::Running && !is_on(Bug::SparesRanks)) {
         instances.stop(&id, Goal::Decommissioned, Stop::Retire, cx);
+        if is_on(Bug::OverlapsAttempts) {
+            instances.forget(&id, cx);
+        }
     }
 }
 
