@@ -1,7 +1,9 @@
 //! `mezzo job`.
 
 use hyper::Method;
-use mezzo_apps_model::api::{ApplyMode, PREFIX, Run};
+use mezzo_apps_model::PathId;
+use mezzo_apps_model::api::{ApplyMode, PREFIX, Run, StartRun};
+use serde_json::json;
 
 use super::defaults::RelativeId;
 use super::flags::JobFlags;
@@ -11,12 +13,15 @@ use super::{
 };
 use crate::arguments::Global;
 use crate::output::failure::{Failure, note};
+use crate::task::run::parse_variable;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
   mezzo job create migrate --image shop --retries 2 --wait -- migrate up
-  mezzo job create backup --schedule '30 2 * * *' --time-zone Europe/Berlin -- /opt/backup.sh")]
+  mezzo job create backup --schedule '30 2 * * *' --time-zone Europe/Berlin -- /opt/backup.sh
+  mezzo job create train --gang 4 --gpus 8 --image trainer --retries 2 -- torchrun train.py
+  mezzo job run train -e RATE=0.01 --wait")]
 pub(crate) struct JobArguments {
     #[command(subcommand)]
     command: JobCommand,
@@ -38,17 +43,27 @@ enum JobCommand {
         #[arg(default_value = "/")]
         group: RelativeId,
     },
-    /// Start a run of an existing job now.
+    /// Start a run of an existing job. The run of a gang waits for its turn.
     Run {
         #[command(flatten)]
         job: Name,
+        /// Set an environment variable for this run only; may be repeated. Needs the permission to
+        /// change the job.
+        #[arg(short, long, value_name = "NAME=VALUE", value_parser = parse_variable)]
+        env: Vec<(String, String)>,
         #[command(flatten)]
         wait: WaitFlags,
     },
     /// List the recent runs of a job.
     Runs(Name),
-    /// Stop the active runs of a job.
-    Stop(Name),
+    /// Stop the active runs of a job, including the queued runs.
+    Stop {
+        #[command(flatten)]
+        job: Name,
+        /// Stop only this run; `mezzo job runs` lists the numbers.
+        #[arg(long, value_name = "NUMBER")]
+        run: Option<u64>,
+    },
     #[command(flatten)]
     Common(CommonCommand),
 }
@@ -60,22 +75,47 @@ pub(crate) async fn job(global: &Global, arguments: JobArguments) -> Result<(), 
         JobCommand::Create(flags) => flags.apply(client, ApplyMode::Create, JobFlags::write).await,
         JobCommand::Update(flags) => flags.apply(client, ApplyMode::Update, JobFlags::write).await,
         JobCommand::Ls { group } => list::jobs(client, &group.find(client).await?).await,
-        JobCommand::Run { job, wait } => {
-            let id = job.find(client).await?;
-            let run: Run = client.call(Method::POST, &format!("{PREFIX}/runs{id}"), None).await?;
-            show::print(client, &run, &format!("{id}: start run {}\n", run.number))?;
-            wait.run(progress::run(client, &id, run.number)).await
+        JobCommand::Run { job, env, wait } => {
+            run(client, &job.find(client).await?, env, &wait).await
         }
         JobCommand::Runs(job) => list::runs(client, &job.find(client).await?).await,
-        JobCommand::Stop(job) => {
-            let id = job.find(client).await?;
-            client.call::<()>(Method::DELETE, &format!("{PREFIX}/runs{id}"), None).await?;
-            note(&format!("the active runs of {id} are being stopped"));
-            Ok(())
-        }
+        JobCommand::Stop { job, run } => stop(client, &job.find(client).await?, run).await,
         JobCommand::Common(CommonCommand::Rm { app, deploy }) => {
             deploy::remove(client, &app.id(client)?, &deploy).await
         }
         JobCommand::Common(command) => common(client, command).await,
     }
+}
+
+async fn run(
+    client: &Client,
+    id: &PathId,
+    env: Vec<(String, String)>,
+    wait: &WaitFlags,
+) -> Result<(), Failure> {
+    let request = StartRun { env: env.into_iter().collect() };
+    let path = format!("{PREFIX}/runs{id}");
+    let run: Run = client.call(Method::POST, &path, Some(json!(request))).await?;
+
+    show::print(client, &run, &format!("{id}: start run {}\n", run.number))?;
+    if run.variables.len() < request.env.len() {
+        return Err(Failure::new(
+            "the app scheduler is older than Mezzo 0.3, and has ignored --env",
+        )
+        .hint(format!("stop the run with `mezzo job stop {id}`, and upgrade all masters")));
+    }
+    wait.run(progress::run(client, id, run.number)).await
+}
+
+async fn stop(client: &Client, id: &PathId, run: Option<u64>) -> Result<(), Failure> {
+    let (query, message) = match run {
+        Some(number) => {
+            (format!("?run={number}"), format!("run {number} of {id} is being stopped"))
+        }
+        None => (String::new(), format!("the active runs of {id} are being stopped")),
+    };
+
+    client.call::<()>(Method::DELETE, &format!("{PREFIX}/runs{id}{query}"), None).await?;
+    note(&message);
+    Ok(())
 }

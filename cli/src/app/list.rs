@@ -3,7 +3,7 @@
 use std::time::UNIX_EPOCH;
 
 use mezzo_apps_model::api::{
-    AppStatus, DeploymentState, Instance, InstanceState, PREFIX, Run, RunState,
+    AppStatus, DeploymentState, Instance, InstanceState, PREFIX, Run, RunState, RunWait,
 };
 use mezzo_apps_model::{App, PathId, Timestamp};
 use mezzo_health::Silence;
@@ -105,10 +105,13 @@ pub(super) struct JobRow {
     pub(super) next_run_at: Option<Timestamp>,
     last_run_at: Option<Timestamp>,
     last_run_state: Option<RunState>,
+    last_run_waiting: Option<RunWait>,
     held: bool,
     /// Number of tasks on suspect agents.
     unknown: usize,
     program: String,
+    #[serde(skip)]
+    state: Option<String>,
     #[serde(skip)]
     details: Option<String>,
 }
@@ -117,6 +120,8 @@ impl JobRow {
     pub(super) fn new(status: &AppStatus) -> Option<JobRow> {
         let AppStatus { app, last_run, next_run_at, held, unknown, .. } = status;
         let schedule = app.mezzo.job.as_ref()?.schedule.as_ref();
+        let queued = last_run.as_ref().and_then(|run| Some(queued_run(run, run.waiting.as_ref()?)));
+
         Some(JobRow {
             id: app.id.clone(),
             schedule: schedule.map(|schedule| {
@@ -126,10 +131,12 @@ impl JobRow {
             next_run_at: *next_run_at,
             last_run_at: last_run.as_ref().map(|run| run.started_at),
             last_run_state: last_run.as_ref().map(|run| run.state),
+            last_run_waiting: last_run.as_ref().and_then(|run| run.waiting.clone()),
             held: *held,
             unknown: *unknown,
             program: program(app),
-            details: details(status),
+            state: if *held { Some("held".to_owned()) } else { last_run.as_ref().map(run_state) },
+            details: details(status).or(queued),
         })
     }
 }
@@ -145,7 +152,7 @@ impl Row for JobRow {
             or_dash(self.schedule.clone()),
             or_dash(self.next_run_at.map(relative)),
             or_dash(self.last_run_at.map(relative)),
-            if self.held { "held".to_owned() } else { or_dash(self.last_run_state.map(word)) },
+            or_dash(self.state.clone()),
             output::truncated(&self.program, PROGRAM_CHARS_MAX),
             self.details.clone().unwrap_or_default(),
         ]
@@ -153,19 +160,46 @@ impl Row for JobRow {
 }
 
 impl Row for Run {
-    const HEADINGS: &'static [&'static str] =
-        &["RUN", "STATE", "STARTED", "DURATION", "SUCCEEDED", "FAILED"];
+    const HEADINGS: &'static [&'static str] = &[
+        "RUN",
+        "STATE",
+        "STARTED",
+        "DURATION",
+        "SUCCEEDED",
+        "FAILED",
+        "ATTEMPTS",
+        "VARIABLES",
+        "DETAILS",
+    ];
+    const OPTIONAL_HEADINGS: &'static [&'static str] = &["ATTEMPTS", "VARIABLES", "DETAILS"];
 
     fn cells(&self) -> Vec<String> {
         vec![
             self.number.to_string(),
-            word(self.state),
+            run_state(self),
             relative(self.started_at),
             age(self.ended_at.unwrap_or_else(now).since(self.started_at).as_secs_f64()),
             self.succeeded.to_string(),
             self.failed.to_string(),
+            if self.attempt == 0 { String::new() } else { self.attempt.to_string() },
+            self.variables.join(","),
+            self.waiting.as_ref().map(place).unwrap_or_default(),
         ]
     }
+}
+
+/// Returns the state of a run. In the API, a queued run is active.
+fn run_state(run: &Run) -> String {
+    if run.waiting.is_some() { "queued".to_owned() } else { word(run.state) }
+}
+
+/// Returns a text such as `run 3, place 1: waits for the end of run 2`.
+pub(super) fn queued_run(run: &Run, wait: &RunWait) -> String {
+    format!("run {}, {}", run.number, place(wait))
+}
+
+fn place(wait: &RunWait) -> String {
+    format!("place {}: {}", wait.place, wait.reason)
 }
 
 pub(super) async fn apps(client: &Client, group: &PathId) -> Result<(), Failure> {

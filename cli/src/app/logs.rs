@@ -209,15 +209,20 @@ fn last_failed_task<'a>(
     Some(task)
 }
 
-/// Returns the tasks of a job's last run and the active tasks, or else the tasks that ended last.
+/// Returns the tasks of a job's last run or attempt and the active tasks, or else the tasks that
+/// ended last.
 fn latest_tasks<'a>(status: &AppStatus, known: &'a [Task]) -> Vec<&'a Task> {
     let prefix = task_prefix(&status.app.id);
     let own = known.iter().filter(|task| {
         task.task_id.value.starts_with(&prefix) && task.state() != TaskState::TaskUnreachable
     });
     let (mut ended, mut tasks): (Vec<_>, Vec<_>) = own.partition(|task| is_terminal(task.state()));
-    let of_last_run =
-        status.last_run.as_ref().map_or(0, |run| (run.succeeded + run.failed) as usize);
+    let of_last_run = match (status.app.gang(), &status.last_run) {
+        // The last attempt has one task for each rank.
+        (Some(gang), _) => (gang.size as usize).saturating_sub(tasks.len()),
+        (None, Some(run)) => (run.succeeded + run.failed) as usize,
+        (None, None) => 0,
+    };
     let count = of_last_run.max(tasks.is_empty().into()) * status.app.containers.len().max(1);
 
     ended.sort_by(|left, right| last_status_time(left).total_cmp(&last_status_time(right)));

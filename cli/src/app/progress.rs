@@ -9,14 +9,16 @@ use std::time::{Duration, Instant};
 use hyper::{Method, StatusCode};
 use mezzo_apps_model::api::{
     AppStatus, Deployment, DeploymentState, InstanceState, PREFIX, Plan, Progress, Run, RunState,
+    TaskFailure,
 };
 use mezzo_apps_model::project::ReleaseId;
-use mezzo_apps_model::{PathId, Seconds, Timestamp};
+use mezzo_apps_model::{Job, PathId, Seconds, Timestamp};
 use mezzo_health::Silence;
 use serde_json::json;
 use tokio::time::{sleep, timeout};
 
 use super::client::{Client, RequestError};
+use super::list;
 use crate::output::failure::{Failure, note};
 
 /// Minimum time between two reads of the state. A busy scheduler reports changes all the time.
@@ -169,7 +171,7 @@ async fn follow(
                 && !is_abandoned(status, run)
             {
                 let since = run.started_at.max(deployment.version);
-                lines.report(status, since, task_counts(status, run));
+                lines.report_run(status, run, since);
             }
         }
 
@@ -226,7 +228,7 @@ pub(super) async fn run(client: &Client, id: &PathId, number: u64) -> Result<(),
         };
 
         let status = client.status(id).await?;
-        lines.report(&status, run.started_at, task_counts(&status, run));
+        lines.report_run(&status, run, run.started_at);
         Ok(Some(run.state).filter(|state| *state != RunState::Active))
     });
 
@@ -326,16 +328,20 @@ fn instance_counts(status: &AppStatus) -> String {
     }
 }
 
-/// Returns a text such as `run 2: 1 of 3 succeeded, 2 running`.
+/// Returns a text such as `run 2: 1 of 3 succeeded, 2 running`. A gang names its attempt instead
+/// of its failures.
 fn task_counts(status: &AppStatus, run: &Run) -> String {
     let wanted = status.app.mezzo.job.as_ref().map_or(0, |job| job.completions);
     let silent = status.instances.iter().filter(|instance| instance.silent_since.is_some()).count();
-    let others = counts([
-        (status.instances.len() - silent, "running"),
-        (silent, "unknown"),
-        (run.failed as usize, "failed"),
-    ]);
-    format!("run {}: {} of {wanted} succeeded{others}", run.number, run.succeeded)
+    let tasks = counts([(status.instances.len() - silent, "running"), (silent, "unknown")]);
+
+    let Run { number, succeeded, failed, attempt, .. } = run;
+    if *attempt > 0 {
+        format!("run {number}, attempt {attempt}: {succeeded} of {wanted} succeeded{tasks}")
+    } else {
+        let failures = counts([(*failed as usize, "failed")]);
+        format!("run {number}: {succeeded} of {wanted} succeeded{tasks}{failures}")
+    }
 }
 
 fn counts<const N: usize>(counts: [(usize, &str); N]) -> String {
@@ -360,11 +366,35 @@ impl Lines {
     }
 
     fn report(&mut self, status: &AppStatus, since: Timestamp, progress: String) {
-        let id = &status.app.id;
         let failure = status.last_failure.as_ref().filter(|failure| failure.time >= since);
+        self.print_news(status, failure, progress, status.waiting.as_ref());
+    }
+
+    /// Like [`report`](Self::report), but leaves out the facts about the runs ahead in the queue.
+    fn report_run(&mut self, status: &AppStatus, run: &Run, since: Timestamp) {
+        let has_queue = status.app.mezzo.job.as_ref().is_some_and(Job::queues_runs);
+        let is_own =
+            |failure: &&TaskFailure| failure.time >= since && (run.failed > 0 || !has_queue);
+        let failure = status.last_failure.as_ref().filter(is_own);
+
+        let (progress, waiting) = match &run.waiting {
+            Some(wait) => (list::queued_run(run, wait), None),
+            None => (task_counts(status, run), status.waiting.as_ref()),
+        };
+        self.print_news(status, failure, progress, waiting);
+    }
+
+    fn print_news(
+        &mut self,
+        status: &AppStatus,
+        failure: Option<&TaskFailure>,
+        progress: String,
+        waiting: Option<&String>,
+    ) {
+        let id = &status.app.id;
         // After a failure the reason for waiting is the launch delay, whose countdown would fill
         // the screen.
-        let mut waiting = if failure.is_none() { status.waiting.clone() } else { None };
+        let mut waiting = if failure.is_none() { waiting.cloned() } else { None };
         let failure = failure
             .map(|failure| format!("a task failed on {}: {}", failure.host, failure.message));
 

@@ -7,7 +7,7 @@ use mezzo_apps_model::api::{
     PREFIX, Rebalance, ScalingDecision,
 };
 use mezzo_apps_model::backup::SetBackups;
-use mezzo_apps_model::{App, PathId};
+use mezzo_apps_model::{App, Gang, PathId};
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -114,6 +114,11 @@ fn rebalancing(rebalance: &Rebalance) -> String {
     }
 }
 
+fn gang(Gang { size, until_first }: Gang) -> String {
+    let end = if until_first { ", until rank 0 succeeds" } else { "" };
+    format!("{size} ranks{end}")
+}
+
 fn facts(
     status: &AppStatus,
     network: &NetworkStatus,
@@ -129,9 +134,10 @@ fn facts(
     let secrets = app.secret_sources().into_iter().map(|source| app.secret_reference(source));
     let files = Vec::from_iter(app.mezzo.files.iter().map(|file| file.path.as_str()));
     let constraints = Vec::from_iter(app.constraints.iter().map(|words| words.join(":")));
-    let last_run = last_run
-        .as_ref()
-        .map(|run| format!("{}, started {}", word(run.state), relative(run.started_at)));
+    let last_run = last_run.as_ref().map(|run| match &run.waiting {
+        Some(wait) => list::queued_run(run, wait),
+        None => format!("{}, started {}", word(run.state), relative(run.started_at)),
+    });
     let last_failure = last_failure.as_ref().map(|failure| {
         format!("{} on {}: {}", relative(failure.time), failure.host, failure.message)
     });
@@ -153,6 +159,7 @@ fn facts(
             "Resources:",
             Some(format!("{} CPUs, {} MB of memory, role {}", total.cpus, total.mem, app.role)),
         ),
+        ("Gang:", app.gang().map(gang)),
         ("Secrets:", Some(Vec::from_iter(secrets).join(" "))),
         ("Files:", Some(files.join(" "))),
         ("Constraints:", Some(constraints.join(" "))),

@@ -1,7 +1,7 @@
 //! The definition that the flags fill in, and the stored app that they build on.
 
 use mezzo_apps_model::{
-    App, AppDefinition, ConfigFile, ContainerFields, DockerFields, Engine, Limit, Network,
+    App, AppDefinition, ConfigFile, ContainerFields, DockerFields, Engine, Job, Limit, Network,
     NetworkMode, Parameter, PortMapping, ProjectMount, Protocol, Route, Volume,
 };
 use mezzo_types::is_cluster_network;
@@ -135,6 +135,11 @@ impl Draft {
 
     pub(super) fn has_stored_autoscaling(&self) -> bool {
         self.unless_unset("mezzo.autoscale").is_some_and(|app| app.mezzo.autoscale.is_some())
+    }
+
+    /// Returns the stored settings of a job, without the changes.
+    pub(super) fn stored_job(&self) -> Option<&Job> {
+        self.stored.as_ref()?.mezzo.job.as_ref()
     }
 
     pub(super) fn has_stored_backup(&self) -> bool {

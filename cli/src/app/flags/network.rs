@@ -10,8 +10,9 @@ use crate::task::run::parse_allowed_role;
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Network")]
 pub(crate) struct NetworkFlags {
-    /// Network to join: cluster, host, bridge, or the name of a CNI network [default: cluster with
-    /// --image and without --ports, if that network is on; else bridge with --publish; else host]
+    /// Network to join: cluster, host, bridge, or the name of a CNI network [default: cluster for a
+    /// gang; cluster with --image and without --ports, if that network is on; else bridge with
+    /// --publish; else host]
     #[arg(long, alias = "net", value_name = "NAME")]
     network: Option<String>,
 
@@ -66,6 +67,14 @@ impl NetworkFlags {
 /// Joins the cluster network if it is the draft's default.
 pub(super) fn join_default(draft: &mut Draft) {
     if draft.defaults_to_cluster {
+        join(CLUSTER_NETWORK, draft);
+    }
+}
+
+/// Joins the cluster network, unless the definition is stored or a flag has chosen a network. If
+/// the cluster network is off, the scheduler says how to turn it on.
+pub(super) fn prefer_cluster(draft: &mut Draft) {
+    if draft.is_new() && draft.changes.networks.is_empty() {
         join(CLUSTER_NETWORK, draft);
     }
 }
