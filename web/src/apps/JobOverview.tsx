@@ -1,4 +1,5 @@
 import { CalendarClock } from "lucide-react";
+import { Badge } from "../components/Badge";
 import { Card } from "../components/Card";
 import { Loaded } from "../components/Loaded";
 import { Meter } from "../components/Meter";
@@ -34,7 +35,10 @@ export function JobOverview({ job, ...props }: AppProps & { job: Job }) {
         >
           {nextRunAt ? <Time at={nextRunAt} /> : "On request"}
         </Stat>
-        <Stat label="Tasks per run" detail={`${job.parallelism} at a time`}>
+        <Stat
+          label="Tasks per run"
+          detail={job.gang ? "All together, as a gang" : `${job.parallelism} at a time`}
+        >
           {job.completions}
         </Stat>
         <Stat label="Retries" detail="Before a run fails">
@@ -62,7 +66,7 @@ function Runs({ id, completions }: { id: string; completions: number }) {
   const runs = useScheduler<Run[]>(`/mezzo/v1/runs${id}`);
   const columns: Column<Run>[] = [
     { title: "Run", width: 70, cell: ({ number }) => <code>#{number}</code> },
-    { title: "State", cell: ({ state }) => <StateBadge state={state} /> },
+    { title: "State", cell: (run) => <RunBadge {...run} /> },
     {
       title: "Completed tasks",
       from: "medium",
@@ -101,6 +105,15 @@ function Runs({ id, completions }: { id: string; completions: number }) {
         )}
       </Loaded>
     </Card>
+  );
+}
+
+function RunBadge({ state, waiting }: Run) {
+  if (!waiting) return <StateBadge state={state} />;
+  return (
+    <span title={waiting.reason}>
+      <Badge tone="idle">Queued, place {waiting.place}</Badge>
+    </span>
   );
 }
 

@@ -1,1 +1,0 @@
-import{Vt as e,vt as n}from"./index-D3499APX.js";import{t}from"./Journal-C4qe8ArB.js";var r=e();function i(){return r.jsx(n,{title:`Events`,command:`mezzo events`,children:r.jsx(t,{})})}export{i as default};
