@@ -18,6 +18,7 @@
 //! - `ebpf`: the overhead of eBPF accounting.
 //! - `exec`: commands in running tasks, and the start of pods.
 //! - `failover`: the downtime after the leader fails.
+//! - `gangs`: the time until all ranks of a gang run, against Slurm.
 //! - `heartbeats`: the cost and the speed of failure detection in a large cluster.
 //! - `images`: starts in an image, and pulls.
 //! - `log`: commits of the replicated log.
@@ -55,6 +56,7 @@ mod drivers;
 mod ebpf;
 mod exec;
 mod failover;
+mod gangs;
 mod heartbeats;
 mod images;
 mod launch;
@@ -87,7 +89,7 @@ use self::scheduling::lending;
 type Bench = fn(&Sizes, &mut dyn FnMut(Measurement)) -> Result<()>;
 
 /// All benchmarks. The argument `api` selects every name that starts with `api/`.
-const BENCHES: [(&str, Bench); 63] = [
+const BENCHES: [(&str, Bench); 64] = [
     ("allocator", allocator::run),
     ("api/state", api::state),
     ("api/watchers", api::watchers),
@@ -112,6 +114,7 @@ const BENCHES: [(&str, Bench); 63] = [
     ("ebpf", ebpf::run),
     ("exec", exec::run),
     ("failover", failover::run),
+    ("gangs", gangs::run),
     ("heartbeats/launches", heartbeats::cost::launches),
     ("heartbeats/cpu", heartbeats::cost::cpu),
     ("heartbeats/recovery", heartbeats::recovery::run),

@@ -14,7 +14,7 @@ use serde_json::Value;
 
 use crate::packages::{
     ALERTING, ARCHIVING, BENCHMARKS, BROWSER, CLIENTS, DOCKER, EXAMPLES, IMAGES, LIBMESOS, PODMAN,
-    POSTGRES,
+    POSTGRES, SLURM,
 };
 use crate::{cargo, host, provenance, web};
 
@@ -81,6 +81,9 @@ pub fn run(options: &Options) -> Result<()> {
     }
     if runs("backups") {
         host::prepare(&[ARCHIVING])?;
+    }
+    if runs("gangs") {
+        host::prepare(&[SLURM])?;
     }
     if runs("postgres") || runs("postgres/failover") || runs("postgres/throughput") {
         host::prepare(&[POSTGRES])?;

@@ -237,6 +237,13 @@ pub const ALERTING: &[Package] = &[
 /// Packages for the benchmark `backups`.
 pub const ARCHIVING: &[Package] = &[program("rclone", "rclone", "is the baseline of backups")];
 
+/// Packages for the benchmark `gangs`.
+pub const SLURM: &[Package] = &[
+    program("slurmctld", "slurmctld", "schedules the jobs of Slurm, the baseline of gangs"),
+    program("slurmd", "slurmd", "runs the jobs of Slurm"),
+    program("slurm-client", "sbatch", "submits jobs to Slurm"),
+];
+
 pub const DOCKER: &[Package] = &[program("docker.io", "dockerd", "runs containers for comparison")];
 
 pub const SQLITE: &[Package] = &[program("sqlite3", "sqlite3", "writes databases into volumes")];

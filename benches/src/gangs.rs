@@ -1,0 +1,120 @@
+//! `gangs`: the time until all ranks of a gang run, through the command line, against Slurm.
+//!
+//! - `slurm`: Debian's Slurm on the same machines.
+
+mod slurm;
+
+use std::thread;
+use std::time::{Duration, Instant};
+
+use anyhow::Result;
+use mezzo_tests_harness::{JoinedCluster, Machine, retry};
+
+use self::slurm::Slurm;
+use crate::conditions::Conditions;
+use crate::launch::Sizes;
+use crate::recovery::series::{Phase, Series};
+use crate::result::{Baseline, Goal, Measurement, median};
+use crate::rivals::probe::Probe;
+use crate::rivals::system::SHELL;
+
+/// Number of ranks, and of the machines that run them.
+const SIZE: usize = 4;
+/// The share of Slurm's time that Mezzo may take.
+const GOAL_RATIO: f64 = 0.2;
+/// The interval at which Slurm's controller looks for work. The rounds spread their commands over
+/// this interval.
+const SLURM_TICK: Duration = Duration::from_secs(1);
+const JOB: &str = "/bench/gang";
+
+/// The time until all ranks run, for each way to start them.
+#[derive(Debug)]
+struct Round {
+    mezzo: Duration,
+    sbatch: Duration,
+    srun: Duration,
+}
+
+/// Runs `gangs`.
+///
+/// # Errors
+/// A system cannot be started, or a rank does not run.
+pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
+    let mut cluster = JoinedCluster::init(&[])?;
+    let agents = (0..SIZE).map(|_| cluster.add_agent()).collect::<Result<Vec<_>>>()?;
+    let master = &cluster.first;
+    let probe = master.host().run(|| Probe::bind(master.ip()))?;
+    let script = probe.script()?;
+
+    // The first job of each system warms it up.
+    let slurm = Slurm::start(master, &agents)?;
+    slurm.srun(&script)?;
+    probe.wait_for(SIZE)?;
+    create_job(master, &script)?;
+    probe.wait_for(SIZE)?;
+
+    let conditions = Conditions::now()?;
+    let series = Series::measure(sizes, |phase| {
+        Ok(Round {
+            mezzo: time_start(&probe, phase, || run_job(master))?,
+            sbatch: time_start(&probe, phase, || slurm.sbatch(&script))?,
+            srun: time_start(&probe, phase, || slurm.srun(&script))?,
+        })
+    })?;
+
+    let milliseconds = |time: fn(&Round) -> Duration| {
+        Vec::from_iter(series.seconds(time).into_iter().map(|seconds| seconds * 1e3))
+    };
+    let mezzo_ms = milliseconds(|round| round.mezzo);
+    for (name, slurm_ms, command) in [
+        ("gangs/start-sbatch", milliseconds(|round| round.sbatch), "sbatch"),
+        ("gangs/start-srun", milliseconds(|round| round.srun), "srun"),
+    ] {
+        let baseline = Baseline::paired(&mezzo_ms, &slurm_ms);
+        report(Measurement {
+            name,
+            value: median(&mezzo_ms),
+            unit: "ms",
+            goal: Some(Goal::AtMost((GOAL_RATIO * baseline.value).round())),
+            baseline: Some(baseline),
+            conditions: conditions.clone(),
+            note: format!(
+                "time from the start of `mezzo job run` until {SIZE} ranks run on {SIZE} idle \
+                 machines; baseline: `{command}` of {}; median, n = {}",
+                slurm::SETUP,
+                mezzo_ms.len()
+            ),
+        });
+    }
+    Ok(())
+}
+
+/// Creates a gang with one rank on each agent, and waits for its first run.
+fn create_job(master: &Machine, script: &str) -> Result<()> {
+    retry("the app scheduler", || master.run(&["job", "ls"]))?;
+
+    let line = format!("job create {JOB} --gang {SIZE} --constraint hostname:UNIQUE --wait --");
+    master.run(&Vec::from_iter(line.split(' ').chain([SHELL, "-c", script]))).map(drop)
+}
+
+fn run_job(master: &Machine) -> Result<()> {
+    master.run(&["job", "run", JOB, "--wait"]).map(drop)
+}
+
+/// Returns the time from the call of `run_job` until all ranks have reported to `probe`. `run_job`
+/// returns when its system is idle again.
+fn time_start(
+    probe: &Probe,
+    phase: Phase,
+    run_job: impl FnOnce() -> Result<()>,
+) -> Result<Duration> {
+    phase.wait(SLURM_TICK);
+
+    let begin = Instant::now();
+    let (outcome, observed) = thread::scope(|scope| {
+        let observer = scope.spawn(|| probe.wait_for(SIZE).map(|()| begin.elapsed()));
+        (run_job(), observer.join())
+    });
+    outcome?;
+    observed.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+}
