@@ -37,6 +37,7 @@ mod services;
 mod setup;
 mod shop;
 mod tasks;
+mod training;
 mod upgrade;
 mod v0;
 mod volumes;

@@ -3,6 +3,7 @@
 mod backup_tools;
 mod build_tools;
 mod cluster;
+mod debian_image;
 mod directory;
 mod disk;
 mod docker;
@@ -38,6 +39,7 @@ pub mod zookeeper;
 pub use backup_tools::BackupTools;
 pub use build_tools::BuildTools;
 pub use cluster::{Cluster, Options, binary, http_get};
+pub use debian_image::debian_image;
 pub use disk::Disk;
 pub use docker::Docker;
 pub use https::HttpsSite;

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 
-use crate::{JoinedServiceCluster, installed};
+use crate::{JoinedServiceCluster, debian_image, installed};
 
 const SOURCES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src");
 const IMAGE: &str = "debian:13";
@@ -21,7 +21,7 @@ impl PostgresTools {
     pub fn install() -> Result<Self> {
         let sources = Path::new(SOURCES);
         Ok(Self {
-            images: installed("debian-image", &sources.join("debian_image.sh"))?,
+            images: debian_image()?,
             environment: installed("postgres-client", &sources.join("psycopg_install.sh"))?,
         })
     }

@@ -46,6 +46,8 @@ pub enum Suite {
     Backups,
     /// Build Go and Python apps in the cluster with Buildah, and keep their images through faults
     Builds,
+    /// Run gangs with PyTorch and Ray, with faults and with two teams
+    Training,
     /// Upgrade a running cluster from the previous release, and return with a backup
     Upgrade,
     /// Test the cluster network with real programs, faults and attacks
@@ -199,7 +201,7 @@ impl Suite {
                 prebuilt::require_manager().context("install micromamba first")?;
                 host::prepare_to_test(&[CLIENTS])
             }
-            Suite::Alerts => {
+            Suite::Alerts | Suite::Training => {
                 prebuilt::require_manager().context("install micromamba first")?;
                 host::prepare_to_test(&[])
             }
@@ -259,6 +261,7 @@ impl Suite {
             | Suite::Volumes
             | Suite::Backups
             | Suite::Builds
+            | Suite::Training
             | Suite::Network
             | Suite::Router
             | Suite::Compose

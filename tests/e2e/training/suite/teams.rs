@@ -1,0 +1,53 @@
+//! Two teams share a cluster.
+
+use anyhow::Result;
+use mezzo_tests_harness::retry;
+
+use crate::training::MEETING;
+use crate::training::testbed::{Developer, MOST_OF_AN_AGENT, Testbed, check_contains};
+
+/// Serves the page `secret` on port 8000.
+const SERVER: &str = "echo secret >index.html; exec busybox httpd -f -p 8000";
+
+#[test]
+fn gangs_that_each_need_the_whole_cluster_take_turns() -> Result<()> {
+    Testbed::start(2, &[], |bed| {
+        let bob = Developer::add(&mut bed.cluster, "bob", "bank")?;
+        let ann = &bed.developer;
+        ann.run(&format!(
+            "app create blocker {MOST_OF_AN_AGENT} --instances 2 --wait -- exec sleep infinity"
+        ))?;
+        for team in [ann, &bob] {
+            team.run(&format!("job create pair --gang 2 {MOST_OF_AN_AGENT} -- {MEETING}"))?;
+            team.run("job run pair")?;
+        }
+
+        // The agents become free one by one, so fair shares would give one agent to each team.
+        ann.run("app scale blocker 1 --wait")?;
+        ann.run("app scale blocker 0 --wait")?;
+        for team in [ann, &bob] {
+            team.wait_for_success("pair")?;
+        }
+        Ok(())
+    })
+}
+
+#[test]
+fn only_the_own_role_can_connect_to_a_rank() -> Result<()> {
+    Testbed::start(2, &[], |bed| {
+        let bob = Developer::add(&mut bed.cluster, "bob", "bank")?;
+        let ann = &bed.developer;
+        ann.run(&format!("job create pair --gang 2 {MOST_OF_AN_AGENT} -- {SERVER}"))?;
+        ann.wait_for_attempt("pair", 1)?;
+
+        for rank in 0..2 {
+            let host = format!("pair-{rank}.pair.shop.mezzo.internal");
+            let fetch = format!("run --network cluster -- busybox wget -Y off -qO- {host}:8000");
+            check_contains(&retry("the page", || ann.run(&fetch))?, "secret")?;
+
+            let connect = format!("run --network cluster -- busybox nc -w 2 {host} 8000");
+            check_contains(&bob.error_of(&connect)?, "timed out")?;
+        }
+        Ok(())
+    })
+}
