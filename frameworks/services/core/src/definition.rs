@@ -219,13 +219,18 @@ impl Definition {
         }
     }
 
-    /// Adds a node and its settings to `scope`.
-    pub fn focus(&self, scope: &Scope, node: &Node) -> Scope {
+    /// Returns the parameters with a node's own settings.
+    pub fn parameters_for(&self, node: &Node) -> Values {
         let mut parameters = self.parameters.clone();
         parameters.extend(node.settings.clone());
+        parameters
+    }
+
+    /// Adds a node and its settings to `scope`.
+    pub fn focus(&self, scope: &Scope, node: &Node) -> Scope {
         context! {
             node => Serde(self.view(node)),
-            parameters => Serde(parameters),
+            parameters => Serde(self.parameters_for(node)),
             ..scope.clone()
         }
     }

@@ -220,6 +220,11 @@ impl Step {
         self.state != StepState::Complete
     }
 
+    /// Returns whether the step has yet to give its node the newest release.
+    pub fn will_apply_release(&self) -> bool {
+        self.actions.iter().any(|action| matches!(action, Action::ApplyRelease))
+    }
+
     /// Forgets the step's progress. Its task is then killed, and its claim on the node ends.
     pub fn reset(&mut self, state: StepState) {
         self.state = state;

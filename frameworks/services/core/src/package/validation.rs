@@ -19,7 +19,7 @@ const TASKS_MAX: usize = 128;
 /// Each check starts a shell, and a leader's name moves only with a check.
 const READY_INTERVALS: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(60);
 
-const VARIABLES: [&str; 10] = [
+const VARIABLES: [&str; 11] = [
     "service",
     "parameters",
     "passwords",
@@ -28,6 +28,7 @@ const VARIABLES: [&str; 10] = [
     "subject",
     "operation",
     "arguments",
+    "new_parameters",
     "uses",
     "output",
 ];
@@ -299,7 +300,9 @@ impl<'a> Place<'a> {
         let names = names.map_err(|error| self.package.error(&self.path, describe(&error)))?;
         for name in BTreeSet::from_iter(names) {
             let is_known = match Vec::from_iter(name.split('.'))[..] {
-                ["parameters" | "uses", key, ..] => spec.parameters.contains_key(key),
+                ["parameters" | "new_parameters" | "uses", key, ..] => {
+                    spec.parameters.contains_key(key)
+                }
                 ["passwords", key, ..] => self.package.can_change(key),
                 ["nodes", key, ..] => spec.nodes.contains_key(key),
                 [root, ..] => {

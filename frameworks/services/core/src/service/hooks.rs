@@ -193,8 +193,10 @@ impl Service {
         node: Option<&Node>,
         cx: &Context,
     ) -> Scope {
+        let updated = if step.will_apply_release() { self.subject(step) } else { None };
         let scope = context! {
             subject => Serde(self.subject(step).map(|node| definition.view(node))),
+            new_parameters => Serde(updated.map(|node| self.definition.parameters_for(node))),
             operation => operation_name(plan, step),
             arguments => Serde(&plan.arguments),
             ..self.scope_of(definition, &cx.services)
@@ -242,7 +244,7 @@ impl Service {
 
         // A gate can thus refuse a new secret before the node stops, and an update can replace a
         // deleted secret.
-        if step.actions.iter().any(|action| matches!(action, Action::ApplyRelease)) {
+        if step.will_apply_release() {
             setup.secrets = self.definition.secret_files();
         }
 

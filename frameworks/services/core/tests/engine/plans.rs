@@ -50,6 +50,20 @@ fn own_setting_restarts_only_its_node() {
 }
 
 #[test]
+fn gate_sees_the_parameters_of_an_update_before_the_stop() {
+    let gates =
+        "gate: [{run: gate}, {run: gate, when: new_parameters and new_parameters.version == 2}]";
+    let mut world = World::new(0, &MANIFEST.replace("gate: gate", gates));
+    world.finish();
+
+    world.set("version", 2).unwrap();
+    assert!(world.finish().contains(&format!("gate data-1, {RESTART}")));
+
+    world.act(NodeAction::Restart, "data-1").unwrap();
+    assert_eq!(world.finish(), RESTART);
+}
+
+#[test]
 fn update_can_remove_nodes_before_its_restarts_and_add_nodes_afterwards() {
     let manifest = MANIFEST
         .replace("count: nodes", "count: nodes\n    scale_around_update: true")
