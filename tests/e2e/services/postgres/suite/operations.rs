@@ -18,8 +18,16 @@ fn single_server_grows_to_three_and_back() -> Result<()> {
     let refusal = cluster.mezzo("service update db --set version=18").unwrap_err();
     assert_contains(&refusal.to_string(), "pg_dump");
 
+    // The only server must not stop for a setting with which it could not start.
+    let [before] = servers(&cluster)?;
+    cluster.mezzo("service update db --set settings=work_men=8MB")?;
+    let status = cluster.wait_for("db", |status| waits_because(status, "work_men"))?;
+    assert_eq!(nodes(&status, "server")[0]["task"], before["task"]);
+
     let buffers = query(&cluster, "db", "SHOW shared_buffers")?;
-    ledger.operate(&cluster, "update db --set memory=512 --set disk=1536")?;
+    let changes = "--set settings=work_mem=8MB --set memory=512 --set disk=1536";
+    ledger.operate(&cluster, &format!("update db {changes}"))?;
+    assert_eq!(query(&cluster, "db", "SHOW work_mem")?, "8MB\n");
     assert_ne!(query(&cluster, "db", "SHOW shared_buffers")?, buffers);
 
     ledger.operate(&cluster, "update db --set servers=3")?;
