@@ -15,14 +15,14 @@ pub(super) struct Testbed {
 }
 
 impl Testbed {
-    /// Runs `test` on a cluster whose agents have these further environment `variables`. An error
+    /// Runs `test` on a cluster whose daemons have these further environment `variables`. An error
     /// describes the state of the cluster.
     pub(super) fn start(
         agent_count: usize,
         variables: &[(&str, &str)],
         test: impl FnOnce(&mut Self) -> Result<()>,
     ) -> Result<()> {
-        let mut cluster = JoinedCluster::init(&[])?;
+        let mut cluster = JoinedCluster::init_with(&[], variables)?;
         let developer = Developer::add(&mut cluster, "ann", "shop")?;
 
         cluster.set_variable("MEZZO_RESOURCES", RESOURCES);

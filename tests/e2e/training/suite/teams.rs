@@ -33,6 +33,34 @@ fn gangs_that_each_need_the_whole_cluster_take_turns() -> Result<()> {
 }
 
 #[test]
+fn gang_reserves_the_agents_that_another_team_would_keep_busy() -> Result<()> {
+    Testbed::start(2, &[("MEZZO_MARATHON_GANG_RESERVE_AFTER", "1secs")], |bed| {
+        let bob = Developer::add(&mut bed.cluster, "bob", "bank")?;
+        let ann = &bed.developer;
+        let await_explanation = |team: &Developer, job: &str, text: &str| {
+            retry(text, || check_contains(&team.run(&format!("job explain {job}"))?, text))
+        };
+
+        bob.run(&format!("job create small {MOST_OF_AN_AGENT} -- exec sleep infinity"))?;
+        bob.run("job run small")?;
+        await_explanation(&bob, "small", "2 tasks running")?;
+        ann.run(&format!("job create pair --gang 2 {MOST_OF_AN_AGENT} -- {MEETING}"))?;
+        await_explanation(ann, "pair", "keeps resources on 2 agents")?;
+
+        // The later runs would take each agent as soon as it is free.
+        bob.run("job run small")?;
+        bob.run("job run small")?;
+        bob.run("job stop small --run 1")?;
+        await_explanation(ann, "pair", "complete on 1 agent")?;
+        bob.run("job stop small --run 2")?;
+        ann.wait_for_success("pair")?;
+
+        // Another role gets these resources only once the reservation is freed.
+        await_explanation(&bob, "small", "2 tasks running")
+    })
+}
+
+#[test]
 fn only_the_own_role_can_connect_to_a_rank() -> Result<()> {
     Testbed::start(2, &[], |bed| {
         let bob = Developer::add(&mut bed.cluster, "bob", "bank")?;
