@@ -87,7 +87,7 @@ async fn create(client: &Client, flags: Create) -> Result<(), Failure> {
 
     let shows_endpoints = flags.mode.wait && client.global.output == Format::Table;
     let target = Target { name: Name { service: service.clone() }, mode: flags.mode };
-    Change::new(target, Method::POST, "", json!(changes)).send(client).await?;
+    Change::new(target, Method::POST, "", json!(changes)).covering_backup().send(client).await?;
     if shows_endpoints {
         show::endpoints(client, &service, None, flags.secrets).await?;
     }
@@ -119,6 +119,7 @@ fn change_plans(command: PlanCommand) -> Change {
         PlanCommand::Cancel { plans, force } => (PlanAction::Cancel, plans, force),
     };
     let change = Change::new(plans.target, Method::POST, &format!("/plans/{action}"), json!({}))
+        .covering_backup()
         .with("force", force);
     match plans.plan {
         Some(plan) => change.with("plan", plan),

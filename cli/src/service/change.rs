@@ -5,7 +5,10 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use hyper::{Method, StatusCode};
-use mezzo_services_core::api::{PlanState, ServiceSecrets, ServiceState, ServiceStatus};
+use mezzo_services_core::BACKUP_PLAN;
+use mezzo_services_core::api::{
+    PlanState, PlanStatus, ServiceSecrets, ServiceState, ServiceStatus,
+};
 use serde_json::Value;
 use tokio::time::{sleep, timeout};
 
@@ -31,18 +34,32 @@ pub(super) struct Change {
     body: Value,
     /// The plan of the package that the request starts.
     plan: Option<String>,
+    /// True if the request can start or continue a backup.
+    covers_backup: bool,
 }
 
 impl Change {
     pub(super) fn new(target: Target, method: Method, path: &str, body: Value) -> Change {
         let uri =
             format!("/v1/services/{}{path}?dry_run={}", target.name.service, target.mode.dry_run);
-        Change { target, method, uri, body, plan: None }
+        Change { target, method, uri, body, plan: None, covers_backup: false }
     }
 
     /// Makes `--wait` report the result of a plan of the package.
     pub(super) fn starting(self, plan: String) -> Change {
-        Change { plan: Some(plan), ..self }
+        Change { covers_backup: plan == BACKUP_PLAN, plan: Some(plan), ..self }
+    }
+
+    /// Makes `--wait` follow backups too.
+    pub(super) fn covering_backup(self) -> Change {
+        Change { covers_backup: true, ..self }
+    }
+
+    /// Returns whether `--wait` follows backups. A backup that merely runs beside the change must
+    /// neither delay nor fail the command.
+    fn awaits_backup(&self, status: &ServiceStatus) -> bool {
+        let switch = status.backups.as_ref().and_then(|backups| backups.storage_parameter.as_ref());
+        self.covers_backup || switch.is_some_and(|name| self.body["parameters"].get(name).is_some())
     }
 
     /// Adds a query parameter.
@@ -65,7 +82,8 @@ impl Change {
         if mode.wait {
             let started = status.plans.iter().find(|plan| Some(&plan.name) == self.plan.as_ref());
             let started = started.map(|plan| plan.id);
-            wait(client, &mut status, is_deletion).await?;
+            let awaits_backup = self.awaits_backup(&status);
+            wait(client, &mut status, is_deletion, awaits_backup).await?;
             // The change has succeeded in any case, and the endpoints warn of a missing copy.
             let _ = timeout(COPY_TIMEOUT, wait_for_copy(client, name)).await;
 
@@ -104,14 +122,18 @@ async fn wait(
     client: &Client,
     status: &mut ServiceStatus,
     is_deletion: bool,
+    awaits_backup: bool,
 ) -> Result<(), Failure> {
     let ignored = status
         .plans
         .iter()
         .filter(|plan| matches!(plan.state, PlanState::Failed | PlanState::Paused));
     let ignored = Vec::from_iter(ignored.map(|plan| plan.id));
+    let counts = |plan: &PlanStatus| {
+        !ignored.contains(&plan.id) && (awaits_backup || plan.name != BACKUP_PLAN)
+    };
     let has = |status: &ServiceStatus, states: &[PlanState]| {
-        status.plans.iter().any(|plan| !ignored.contains(&plan.id) && states.contains(&plan.state))
+        status.plans.iter().any(|plan| counts(plan) && states.contains(&plan.state))
     };
     let is_over = |status: &ServiceStatus| {
         if is_deletion {
@@ -143,17 +165,28 @@ async fn wait(
         return Err(Failure::new(format!("the change waits, because {} is held", status.name))
             .hint(format!("continue with `mezzo service adopt {}`", status.name)));
     }
-    if has(status, &[PlanState::Failed]) {
+    let failed = status.plans.iter().find(|plan| counts(plan) && plan.state == PlanState::Failed);
+    if let Some(plan) = failed {
         for line in last_error::of_nodes(client, status).await {
             note(&line);
         }
-        let name = &status.name;
-        let hint = format!(
-            "remove the cause and run `mezzo service plan retry {name}`, or undo an update with `mezzo service rollback {name}`"
-        );
+        let hint = remedy(&status.name, &plan.name);
         return Err(Failure::new(format!("a step of {} has failed", status.name)).hint(hint));
     }
     Ok(())
+}
+
+/// Names the ways out of a failed plan.
+fn remedy(service: &str, plan: &str) -> String {
+    let retry = format!("remove the cause and run `mezzo service plan retry {service}`");
+    match plan {
+        BACKUP_PLAN => retry,
+        "deploy" => format!(
+            "{retry}; to change a fixed parameter, run `mezzo service delete {service} --data`, \
+             and create the service again"
+        ),
+        _ => format!("{retry}, or undo an update with `mezzo service rollback {service}`"),
+    }
 }
 
 /// Waits until the scheduler has copied the service's endpoints into the secret store.
