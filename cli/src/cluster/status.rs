@@ -71,6 +71,7 @@ pub(crate) async fn status(global: &Global) -> Result<u8, Failure> {
     findings.extend(https);
     findings.extend(targets);
     findings.extend(MissingVersions::of_apps(&master, &definitions).await.first_finding());
+    findings.extend(secrets::outdated_reference(&master, &definitions).await);
     if !services.items.is_empty() {
         findings.extend(schedulers::service_secrets(global, &master).await);
     }

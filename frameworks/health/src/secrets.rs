@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use mezzo_apps_model::{App, referenced_service, subject_of};
+use mezzo_apps_model::{App, referenced_service, role_flag, subject_of};
 use mezzo_journal::{Subject, SubjectKind};
 use mezzo_sdk::v1::secrets::{KeyState, Status};
 use mezzo_sdk::{Master, OperatorError};
@@ -48,6 +48,34 @@ pub fn survey(survey: &mut Survey, status: Status, unreadable: usize) {
     survey.pass("secrets", "all secrets are readable again");
     let finding = finding(status, unreadable, false);
     survey.add("secrets/key", Subject::cluster("secrets"), finding, "mezzo secret ls");
+}
+
+/// Warns of the first app that was deployed with an older password or address of a service. Such an
+/// app may keep working until it has to connect again.
+pub async fn outdated_reference(master: &Master, apps: &[&App]) -> Option<Finding> {
+    let mut roles: BTreeMap<&str, BTreeMap<String, Vec<&App>>> = BTreeMap::new();
+    for app in apps {
+        for name in app.secret_versions.keys().filter(|name| referenced_service(name).is_some()) {
+            roles.entry(&app.role).or_default().entry(name.clone()).or_default().push(app);
+        }
+    }
+
+    for (role, users) in roles {
+        let names = Vec::from_iter(users.keys().cloned());
+        let Ok(found) = master.find_secrets(role, &names).await else { continue };
+
+        for ((name, apps), latest) in users.iter().zip(found.versions) {
+            let is_outdated =
+                |app: &&&App| app.pinned_version(name).is_some_and(|old| old < latest);
+            if let Some(app) = apps.iter().find(is_outdated) {
+                return Some(CHECK.warning(
+                    format!("{} may still use an older value of {name}", app.id),
+                    format!("run `mezzo secret deploy {name} {}`", role_flag(role)),
+                ));
+            }
+        }
+    }
+    None
 }
 
 /// The versions of secrets that apps or services need, and that are gone.

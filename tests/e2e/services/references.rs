@@ -49,8 +49,12 @@ fn only_permitted_authors_give_the_current_client_password_to_an_app() -> Result
     assert_contains(&guess.unwrap_err().to_string(), "only the service scheduler");
     check_denials(&ann, &eve)?;
 
-    ann.run(&words("service update db --set password=sesame-two --wait"))?;
+    let update = ann.mezzo(&words("service update db --set password=sesame-two --wait"))?;
+    assert_contains(&String::from_utf8(update.stderr)?, "secret deploy service://db/password");
+    let report = || anyhow::Ok(String::from_utf8(ann.mezzo(&["status"])?.stdout)?);
+    assert_contains(&report()?, "may still use an older value of service://db/password");
     ann.run(&words("secret deploy service://db/password --wait"))?;
+    assert!(!report()?.contains("older value"));
     assert_contains(&ann.run(&words(&print_command(&ann)?))?, "sesame-two");
 
     eve.run(&words("app update web --unset env.HOST --unset env.PASSWORD --wait"))?;

@@ -104,8 +104,8 @@ impl fmt::Display for MissingSecret<'_> {
         if let Some(service) = referenced_service(reference) {
             return write!(
                 formatter,
-                "the role '{role}' has no '{reference}'; the service '{service}' must be deployed with `--set role={role}`, \
-                 and offers no password but `password`; `mezzo secret ls {flag}` lists the references"
+                "the role '{role}' has no '{reference}'; check both names with `mezzo secret ls {flag}`, which lists the endpoints \
+                 of '{service}' once that service is deployed with `--set role={role}`"
             );
         }
 
