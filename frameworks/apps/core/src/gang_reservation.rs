@@ -18,7 +18,8 @@ use std::time::Duration;
 use mezzo_apps_model::{App, PathId, Timestamp};
 use mezzo_instances::Reservation;
 use mezzo_instances::deliberate_bug::{Bug, is_on};
-use mezzo_toolkit::Demand;
+use mezzo_proto::v1::scheduler;
+use mezzo_toolkit::{Demand, Statement};
 use mezzo_types::{AgentId, Quantities, UNRESERVED_ROLE};
 use serde::{Deserialize, Serialize};
 
@@ -33,7 +34,7 @@ use crate::run_queue::RunQueue;
 use crate::store::{Snapshot, Table};
 use crate::timers::Timer;
 use crate::trial::{AppUsage, GangTrial, Places};
-use crate::workload::{Workload, counted};
+use crate::workload::{PLACE_DEMANDS_MAX, Workload, counted};
 use crate::workloads::Workloads;
 use crate::{Listing, OfferStatistics};
 
@@ -216,12 +217,16 @@ impl GangReservation {
         for gang in gangs {
             let former = self.holder_named(&gang.id).map(|holder| holder.places.clone());
             let Some(trial) = GangTrial::new(&gang, listing, cx) else { continue };
+            let may_evict = trial.may_evict(&apps);
             let outcome = trial.find_places(&apps, &former.unwrap_or_default());
 
             queue.set_misfit(cx.now, &gang.id, outcome.as_ref().err().cloned());
             self.review(queue, cx);
             if let Ok(places) = outcome {
                 self.offer_turn(&gang, places, listing, queue, cx);
+            }
+            if let Some(holder) = self.holder.as_mut().filter(|holder| *holder.job() == gang.id) {
+                holder.may_evict = may_evict;
             }
         }
     }
@@ -286,6 +291,20 @@ impl GangReservation {
     }
 
     // Offers
+
+    /// Asks for whole places, if `job` is the holder. For the demand of a single task, the master
+    /// stops evicting tasks and rescinding idle offers as soon as one task fits.
+    pub fn demands(&self, job: &Workload, cx: &Context) -> Vec<scheduler::Demand> {
+        let Some(holder) = self.holder_named(job.id()) else { return Vec::new() };
+        let owner = cx.engine.labels(&ReservationId::Gang(holder.app.role.clone()));
+
+        let open = holder.places.iter().filter(|(agent, count)| job.offered_ranks(agent) < **count);
+        let demands = open.take(PLACE_DEMANDS_MAX).filter_map(|(agent, _)| {
+            let place = holder.demand(&holder.wanted(agent));
+            Statement::of_owner(&place, &owner, agent)?.into_message(holder.may_evict)
+        });
+        demands.collect()
+    }
 
     /// Frees the offered reservations that the holder does not want. Call this before any launch.
     pub fn free_surplus(&mut self, role: &str, offers: &mut [Offer], cx: &mut Context) {

@@ -365,6 +365,7 @@ impl Scheduler {
         let Scheduler { workloads, run_queue, gang_reservation, cx, .. } = self;
         gang_reservation.survey(listing, run_queue, workloads, cx);
         self.review_precedence();
+        self.review_demands();
     }
 
     fn review_closed_releases(&mut self) {

@@ -46,7 +46,7 @@ use serde::{Deserialize, Serialize};
 
 pub(crate) use conditions::Awaited;
 use delays::DelayChange;
-pub(crate) use demands::may_preempt_anywhere;
+pub(crate) use demands::{PLACE_DEMANDS_MAX, may_preempt_anywhere};
 use failed_starts::FailedStarts;
 pub use failures::Failure;
 use failures::Failures;

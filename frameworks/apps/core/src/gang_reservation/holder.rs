@@ -21,6 +21,8 @@ pub(super) struct Holder {
     pub places: Places,
     /// False if the gang's role must not reserve.
     pub may_reserve: bool,
+    /// True if the last survey has found a guarantee for the whole gang.
+    pub may_evict: bool,
     /// The part of each place that the last offer has shown as reserved.
     reserved: BTreeMap<AgentId, Quantities>,
 }
@@ -28,7 +30,15 @@ pub(super) struct Holder {
 impl Holder {
     pub fn new(app: Arc<App>, requested_at: Timestamp, since: Timestamp) -> Holder {
         let places = Places::new();
-        Holder { app, requested_at, since, places, may_reserve: false, reserved: BTreeMap::new() }
+        Holder {
+            app,
+            requested_at,
+            since,
+            places,
+            may_reserve: false,
+            may_evict: false,
+            reserved: BTreeMap::new(),
+        }
     }
 
     pub fn job(&self) -> &PathId {

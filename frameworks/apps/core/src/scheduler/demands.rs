@@ -37,8 +37,9 @@ impl Scheduler {
                 && let Some(workload) = self.workloads.get(&id)
                 && cx.engine.framework_id().is_some()
             {
-                let demands = workload.demands(need, &offers.rejections, cx);
+                let mut demands = workload.demands(need, &offers.rejections, cx);
                 let needs_all_offers = workload.needs_all_offers(need, &demands);
+                demands.extend(self.gang_reservation.demands(workload, cx));
                 cx.engine.demands.state(cx.now, &id, &need.app.role, demands, needs_all_offers);
             } else {
                 cx.engine.demands.withdraw(&id);

@@ -6,7 +6,7 @@ use mezzo_apps_model::App;
 use mezzo_toolkit::{
     AcceptedResources, Demand, ListedAgent, Mismatch, OfferPool, Operator, Placement, Rejections,
 };
-use mezzo_types::{AgentId, Quantities, Resources};
+use mezzo_types::{AgentId, Quantities, Resources, UNRESERVED_ROLE};
 
 use super::{AppUsage, Listing, is_available};
 use crate::context::Context;
@@ -95,10 +95,22 @@ impl<'a> GangTrial<'a> {
         self.place(&candidates).map(drop)
     }
 
-    /// Chooses the agents on which the gang fits once only apps run there. Prefers free resources,
-    /// and then the agents of the `former` choice.
+    /// Returns whether a guarantee covers the whole gang. An eviction for a part of it would be in
+    /// vain.
+    pub fn may_evict(&self, apps: &AppUsage) -> bool {
+        let role = &self.app.role;
+        let quotas = self.listing.quotas.with_consumption(role, &apps.by_role);
+        let needed = quantities_of(&self.task, self.size);
+        self.cx.config.preempt
+            && !quotas.is_preemptible(role)
+            && quotas.guarantees_against(role, UNRESERVED_ROLE, &needed)
+    }
+
+    /// Chooses the agents on which the gang fits once only the apps that it cannot evict run there.
+    /// Prefers free resources, and then the agents of the `former` choice.
     pub fn find_places(mut self, apps: &AppUsage, former: &Places) -> Result<Places, GangMisfit> {
         self.check_limits(&apps.by_role)?;
+        let may_evict = self.may_evict(apps);
 
         let available = self.listing.agents.iter().filter(|agent| is_available(agent, self.cx));
         let mut agents = Vec::from_iter(available);
@@ -115,7 +127,9 @@ impl<'a> GangTrial<'a> {
 
             let mut attainable = self.imagine_unreserved(agent, &agent.total).pool().clone();
             for demand in apps.by_agent.get(&agent.id).into_iter().flatten() {
-                attainable.set_aside(demand);
+                if !(may_evict && self.listing.quotas.is_preemptible(&demand.role)) {
+                    attainable.set_aside(demand);
+                }
             }
             candidates.push(Candidate { free: offer.pool().clone(), attainable });
         }

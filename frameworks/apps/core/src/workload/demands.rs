@@ -19,7 +19,7 @@ use crate::rooms::RoomId;
 
 /// Maximum number of places for which an app asks at once. A role with many demands gets all
 /// offers.
-const PLACE_DEMANDS_MAX: usize = 4;
+pub(crate) const PLACE_DEMANDS_MAX: usize = 4;
 
 impl Workload {
     /// Returns the demands of the next launches and reservations.
@@ -86,6 +86,11 @@ impl Workload {
             Statement::of_owner(&app.demand(), &room, &home.id)?.into_message(may_preempt)
         });
         demands.collect()
+    }
+
+    /// Returns the number of a waiting gang's ranks that fitted into the agent's last offer.
+    pub fn offered_ranks(&self, agent: &AgentId) -> u32 {
+        self.gang_wait.room_on(agent)
     }
 
     /// Returns whether the workload may have a use for an offer that fits none of its `demands`.

@@ -127,6 +127,10 @@ impl GangWait {
             .then(|| format!("the offers have room for only {room} of the gang's {size} tasks"))
     }
 
+    pub fn room_on(&self, agent: &AgentId) -> u32 {
+        self.room.get(agent).copied().unwrap_or(0)
+    }
+
     fn room(&self) -> u32 {
         self.room.values().sum()
     }
