@@ -74,6 +74,9 @@ pub enum Error {
         "{refusal}; the built-in package differs from the service's copy, so first try `mezzo service update {service} --package {package}`"
     )]
     OlderPackage { refusal: Box<Error>, service: String, package: String },
+    /// The message of a package's rule that the parameters break.
+    #[error("{0}")]
+    Rule(String),
     #[error("{0} accepts clients without a password; pass --insecure if you trust the network")]
     Insecure(String),
     #[error(

@@ -267,11 +267,6 @@ impl Package {
     /// Returns an error in the manifest. The YAML parser keeps no positions, so this searches for
     /// each key or value of `path` after the previous one.
     pub(crate) fn error(&self, path: &[&str], message: impl Display) -> PackageError {
-        self.error_at(path, format!("{}: {message}", path.join(".")))
-    }
-
-    /// Like [`Self::error`], but does not quote the path.
-    pub(crate) fn error_at(&self, path: &[&str], message: impl Display) -> PackageError {
         let text = format!("\n{}", self.files[MANIFEST]);
         let mut offset = 0;
         for part in path {
@@ -281,7 +276,7 @@ impl Package {
         }
 
         let line = text.bytes().take(offset + 1).filter(|byte| *byte == b'\n').count();
-        PackageError::new(MANIFEST, line, message)
+        PackageError::new(MANIFEST, line, format!("{}: {message}", path.join(".")))
     }
 }
 

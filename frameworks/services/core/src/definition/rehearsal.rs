@@ -168,7 +168,7 @@ impl Definition {
         let package = &self.package;
         for rule in &package.spec.rules {
             if !package.holds(&rule.require, scope)? {
-                return Err(package.error_at(&[&rule.require], &rule.message).into());
+                return Err(Error::Rule(rule.message.clone()));
             }
         }
 

@@ -74,6 +74,7 @@ impl Parameter {
             ParameterType::Number => text.parse().ok().map(Value::Number),
             ParameterType::Boolean => text.parse().ok().map(Value::Bool),
             ParameterType::Time if !text.is_empty() => {
+                let text = text.replace(" UTC", "Z");
                 let time: Timestamp = text.parse().map_err(|_| ValueError::Time(given.clone()))?;
                 Some(time.to_string().into())
             }

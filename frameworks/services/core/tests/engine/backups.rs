@@ -209,8 +209,10 @@ fn time_needs_a_zone_and_is_stored_in_utc() {
         assert!(refusal.contains("is not a time with a zone"), "{refusal}");
     }
 
-    world.set("restore", "2027-01-04 11:15+01:00").unwrap();
-    assert_eq!(world.status().parameters["restore"], "2027-01-04T10:15:00Z");
+    for time in ["2027-01-04 11:15+01:00", "2027-01-04 10:15 UTC"] {
+        world.set("restore", time).unwrap();
+        assert_eq!(world.status().parameters["restore"], "2027-01-04T10:15:00Z");
+    }
 }
 
 #[test]
