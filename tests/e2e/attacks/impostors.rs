@@ -304,9 +304,12 @@ async fn agent_returns_to_the_right_master_after_an_impostor() {
     assert!(restored.expect("mezzo should run").status.success());
 
     cluster.start_master().expect("the impostor should start");
+    // The impostor counts the agent as active before the agent has learnt the higher term.
     cluster
         .wait("the agent to register with the impostor", |cluster| {
-            (cluster.master_metric("master/slaves_active").ok()? == 1.0).then_some(())
+            let registrations =
+                cluster.count_log_lines(Daemon::Agent, "registered with the master term=");
+            (registrations > 1).then_some(())
         })
         .expect("the wait should succeed");
 
