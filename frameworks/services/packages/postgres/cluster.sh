@@ -28,9 +28,17 @@ primary_except() {
 # Succeeds if this replica follows the primary, and a failover would find a successor. $1 is the
 # status from Patroni's API.
 is_ready_replica() {
+  local cluster
   [[ $1 == *'"replication_state": "streaming"'* ]] || return
-  [[ $SYNCHRONOUS == false || $1 == *'"sync_standby": true'* ]] ||
-    [[ $(https "$SELF_API/cluster" --max-time 3) == *'"role": "sync_standby"'* ]]
+  [[ $SYNCHRONOUS != false ]] || return 0
+
+  # A promotion clears the synchronous replica in etcd, and the status notices that only in
+  # Patroni's next loop. The status therefore decides only while etcd does not answer.
+  if cluster=$(https "$SELF_API/cluster" --max-time 3); then
+    [[ $cluster == *'"role": "sync_standby"'* ]]
+  else
+    [[ $1 == *'"sync_standby": true'* ]]
+  fi
 }
 
 # Patroni's callback: `on_role_change EVENT ROLE`.
