@@ -136,7 +136,8 @@ impl Cache {
         Ok(!self.is_too_large()?)
     }
 
-    /// If the build is killed meanwhile, the next build removes the remaining files as a workspace.
+    /// Empties the cache. If the build is killed meanwhile, the next build removes the remaining
+    /// files as a workspace.
     fn clear(&self) -> io::Result<()> {
         let trash = self.directory.join(WORKSPACES_DIR);
         fs::create_dir_all(&trash)?;

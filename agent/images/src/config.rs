@@ -46,7 +46,7 @@ pub struct ImagesConfig {
     /// Free space below which the agent refuses tasks. Built images leave it free, because nothing
     /// could collect them to end that refusal.
     pub disk_reserve_bytes: u64,
-    /// Other data to delete if an image does not fit, before the images that were used recently.
+    /// Data besides images to delete if an image does not fit. It goes before recently used images.
     pub space_source: Option<SpaceSource>,
     /// Time after their last use at which images and cached files are removed, even if the disk has
     /// room.

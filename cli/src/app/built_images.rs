@@ -53,7 +53,7 @@ impl Client {
         self.get(&path).await
     }
 
-    /// Has agents keep the image of a build task, and waits until the image has enough copies.
+    /// Asks agents to keep the image of a build task, and waits until the image has enough copies.
     /// Survives a failover of the scheduler.
     pub(crate) async fn keep_image(&self, request: &KeepImage) -> Result<KeptImage, RequestError> {
         let path = format!("{PREFIX}/images");

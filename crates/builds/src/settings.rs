@@ -13,7 +13,7 @@ pub struct BuilderSettings {
     pub cache_bytes_max: u64,
     /// The `HOST[:PORT]` of the registry for names without a host.
     pub default_registry: String,
-    /// That registry, Docker Hub, and the registries for which the agent has settings.
+    /// The default registry, Docker Hub, and the registries for which the agent has settings.
     pub registries: Vec<RegistrySettings>,
 }
 

@@ -13,7 +13,7 @@ use crate::digest::Digest;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeptImage {
     name: BuiltImage,
-    /// As in the image's configuration, such as `amd64`.
+    /// The architecture from the image's configuration, such as `amd64`.
     architecture: String,
     /// The manifest, the configuration and the layers, with their sizes in bytes.
     blobs: BTreeSet<(Digest, u64)>,

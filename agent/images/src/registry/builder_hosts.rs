@@ -85,7 +85,7 @@ fn server_of(settings: &HostSettings) -> Option<RegistryServer> {
     })
 }
 
-/// At the beginning of an image's name, any other word is a user of Docker Hub.
+/// Returns whether the first part of an image's name is a host, and not a user of Docker Hub.
 fn looks_like_host(text: &str) -> bool {
     text.contains(['.', ':']) || text == "localhost"
 }

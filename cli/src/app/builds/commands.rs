@@ -147,7 +147,7 @@ pub(crate) async fn remove_built_image(
 }
 
 /// Returns the record of an image, for a task that the app scheduler does not launch. Returns
-/// `None` if `name` is not that of a built image.
+/// `None` unless `name` refers to a built image.
 pub(crate) async fn kept_image(global: &Global, name: &str) -> Result<Option<KeptImage>, Failure> {
     if !name.starts_with(BuiltImage::SCHEME) {
         return Ok(None);

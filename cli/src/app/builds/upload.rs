@@ -22,7 +22,8 @@ use crate::task::session::{CHUNK_BYTES, Target};
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(20);
 const RECONNECT_PAUSE: Duration = Duration::from_millis(500);
 
-/// With `replay`, the agent also accepts a task that has ended. Its status then has the reason.
+/// Options for attaching to the build task. With `replay`, the agent also accepts a task that has
+/// ended, and the task's status gives the reason.
 const ATTACH: Attach = Attach { stdin: true, replay: true, no_output: true };
 
 /// The way to a running build task.

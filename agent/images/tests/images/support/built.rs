@@ -27,7 +27,7 @@ pub fn kept(agent: &Agent) -> KeptImages {
     KeptImages::new(agent.images.clone())
 }
 
-/// Has the agent keep `image` as `web` of `role`, from a layout with the image's blobs.
+/// Asks the agent to keep `image` as `web` of `role`, from a layout with the image's blobs.
 pub async fn keep(agent: &Agent, role: &str, image: &TestImage) -> Result<KeptImage, String> {
     keep_within(agent, role, image, u64::MAX).await
 }
