@@ -8,8 +8,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-#[cfg(any(feature = "dns", feature = "zookeeper"))]
 use mezzo_types::Pauses;
+#[cfg(any(feature = "dns", feature = "zookeeper"))]
 use tokio::sync::Mutex;
 
 use crate::address::{Address, MASTER_PORT};
