@@ -7,8 +7,10 @@ use bytes::Bytes;
 use mezzo_proto::internal::v1::MasterToAgent;
 use mezzo_proto::internal::v1::master_to_agent::Message;
 use mezzo_proto::v1;
-use mezzo_types::{FrameworkId, Resource, ResourceOperation, Resources};
+use mezzo_types::{FrameworkId, Resource, ResourceOperation, Resources, viewed_volume_ids};
 use prost::Message as _;
+
+use crate::allocation::role_of;
 
 #[derive(Debug)]
 pub(super) struct Dependencies {
@@ -37,13 +39,17 @@ impl Dependencies {
         let id_in = |info: Option<&v1::FrameworkInfo>| info?.id.as_ref().map(FrameworkId::from);
         match &message.message {
             Some(Message::RunTask(run)) => {
-                Self::of_launch(id_in(run.framework_info.as_ref()), &task_resources(&run.task_info))
+                let task = decode_task(&run.task_info);
+                let framework = id_in(run.framework_info.as_ref());
+                let mut dependencies = Self::of_launch(framework, &task_resources(&task));
+                dependencies.roles.extend(viewed_role(&task));
+                dependencies
             }
             Some(Message::RunTaskGroup(run)) => {
                 let executor =
                     run.executor_info.iter().map(|info| parse_unallocated(&info.resources));
-                let resources: Resources =
-                    run.task_infos.iter().map(task_resources).chain(executor).sum();
+                let tasks = run.task_infos.iter().map(|task| task_resources(&decode_task(task)));
+                let resources: Resources = tasks.chain(executor).sum();
                 Self::of_launch(id_in(run.framework_info.as_ref()), &resources)
             }
             Some(Message::ApplyOperation(apply)) => {
@@ -88,9 +94,18 @@ pub(super) fn plain_resources(resources: &[v1::Resource]) -> Resources {
     filter_plain(&parse_unallocated(resources))
 }
 
-/// Returns the resources of an encoded task and of its executor.
-fn task_resources(encoded: &Bytes) -> Resources {
-    let info = v1::TaskInfo::decode(encoded.clone()).unwrap_or_default();
+fn decode_task(encoded: &Bytes) -> v1::TaskInfo {
+    v1::TaskInfo::decode(encoded.clone()).unwrap_or_default()
+}
+
+/// Returns the role of the volumes that a task mounts as views. They are not among its resources.
+fn viewed_role(task: &v1::TaskInfo) -> Option<String> {
+    let has_views = viewed_volume_ids(task.container.as_ref()).next().is_some();
+    has_views.then(|| role_of(&task.resources).to_owned())
+}
+
+/// Returns the resources of a task and of its executor.
+fn task_resources(info: &v1::TaskInfo) -> Resources {
     let executor = info.executor.as_ref().map(|executor| parse_unallocated(&executor.resources));
     parse_unallocated(&info.resources) + executor.unwrap_or_default()
 }

@@ -64,6 +64,21 @@ fn view_needs_the_role_and_the_creator_of_an_existing_volume() {
 }
 
 #[test]
+fn view_waits_for_the_volume_that_another_framework_creates() {
+    let mut world = world();
+    world.apply(1, reserve("disk:100"));
+    world.apply(2, create("v"));
+    let other =
+        v1::FrameworkInfo { id: Some(v1::FrameworkId { value: "g".into() }), ..framework(&[]) };
+
+    world.run(&viewer("web", "v"), other);
+    world.volumes_made(2, Ok(()));
+
+    let lines = world.transcript();
+    assert!(lines.contains("launch t"), "{lines}");
+}
+
+#[test]
 fn viewed_volume_can_only_grow_even_after_a_restart() {
     let mut world = world();
     world.set_up_volume();
