@@ -255,7 +255,7 @@ struct Definition<F: clap::Args> {
 impl<F: clap::Args> Definition<F> {
     /// Creates or updates the app. `write` enters the specific flags.
     async fn apply(
-        mut self,
+        &mut self,
         client: &Client,
         mode: ApplyMode,
         write: fn(&F, &mut Draft),
@@ -385,10 +385,10 @@ pub(crate) async fn app(global: &Global, arguments: AppArguments) -> Result<u8, 
     let result = match arguments.command {
         AppCommand::Exec(arguments) => return session::exec(global, arguments).await,
         AppCommand::Run(arguments) => return run::run(client, arguments).await,
-        AppCommand::Create(flags) => {
+        AppCommand::Create(mut flags) => {
             flags.apply(client, ApplyMode::Create, ServiceFlags::write).await
         }
-        AppCommand::Update(flags) => {
+        AppCommand::Update(mut flags) => {
             flags.apply(client, ApplyMode::Update, ServiceFlags::write).await
         }
         AppCommand::Ls { group } => list::apps(client, &group.find(client).await?).await,

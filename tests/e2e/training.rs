@@ -32,9 +32,11 @@ fn gang_starts_whole_and_its_runs_queue_with_their_own_variables() -> Result<()>
         check_contains(&refusal, "only 2 of its 3 tasks fit")?;
 
         ann.run(&format!("app create blocker {MOST_OF_AN_AGENT} --wait -- exec sleep infinity"))?;
-        ann.run(&format!(
+        let created = ann.run(&format!(
             "job create pair --gang 2 {MOST_OF_AN_AGENT} --overlap queue -e GREETING=hello -- {MEETING}"
         ))?;
+        check_contains(&created, "`mezzo job run /shop/pair`")?;
+        check_contains(&ann.run("job run pair")?, "start run 1")?;
         ann.run("job run pair -e GREETING=welcome")?;
         check_contains(&ann.run("job ls")?, "run 2, place 2: ")?;
         let tasks = ann.json("job show pair")?["instances"].take();

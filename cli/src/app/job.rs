@@ -32,7 +32,7 @@ pub(crate) struct JobArguments {
 
 #[derive(Debug, clap::Subcommand)]
 enum JobCommand {
-    /// Create a job. Without --schedule, it runs now.
+    /// Create a job. Without --schedule, it runs now; a gang does so only with --wait.
     Create(Box<Definition<JobFlags>>),
     /// Change a job. Settings without a flag stay as they are.
     Update(Box<Definition<JobFlags>>),
@@ -72,8 +72,10 @@ pub(crate) async fn job(global: &Global, arguments: JobArguments) -> Result<(), 
     let client = &Client::for_apps(global, arguments.scheduler).await?;
 
     match arguments.command {
-        JobCommand::Create(flags) => flags.apply(client, ApplyMode::Create, JobFlags::write).await,
-        JobCommand::Update(flags) => flags.apply(client, ApplyMode::Update, JobFlags::write).await,
+        JobCommand::Create(mut flags) => create(client, &mut flags).await,
+        JobCommand::Update(mut flags) => {
+            flags.apply(client, ApplyMode::Update, JobFlags::write).await
+        }
         JobCommand::Ls { group } => list::jobs(client, &group.find(client).await?).await,
         JobCommand::Run { job, env, wait } => {
             run(client, &job.find(client).await?, env, &wait).await
@@ -85,6 +87,23 @@ pub(crate) async fn job(global: &Global, arguments: JobArguments) -> Result<(), 
         }
         JobCommand::Common(command) => common(client, command).await,
     }
+}
+
+async fn create(client: &Client, flags: &mut Definition<JobFlags>) -> Result<(), Failure> {
+    flags.apply(client, ApplyMode::Create, JobFlags::write).await?;
+    if !flags.deploy.waits() {
+        return Ok(());
+    }
+
+    // As for other jobs, the exit code of --wait is the result of a run.
+    let id = flags.app.id(client)?;
+    let job = client.status(&id).await?.app.mezzo.job;
+    if !job.is_some_and(|job| job.runs_only_on_request()) {
+        return Ok(());
+    }
+    let run: Run = client.call(Method::POST, &format!("{PREFIX}/runs{id}"), None).await?;
+    note(&format!("--wait starts run {}", run.number));
+    flags.deploy.wait.run(progress::run(client, &id, run.number)).await
 }
 
 async fn run(

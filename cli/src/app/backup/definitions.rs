@@ -121,7 +121,7 @@ impl Definitions {
     pub fn hold_back(&mut self, has_data: impl Fn(&PathId, &str, Option<u32>) -> bool) {
         self.leave_out(|app| {
             let job = app.mezzo.job.as_ref()?;
-            if job.schedule.is_none() && !job.run_on_deploy {
+            if job.runs_when_created() {
                 return Some("the job would run again".to_owned());
             }
             missing_volume(app, &has_data).map(|name| format!("its volume {name} is not restored"))

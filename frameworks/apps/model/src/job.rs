@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use crate::{Gang, OneOff, Seconds, Timestamp};
 
 /// The key `mezzo.job`. A run starts on request or by the schedule. A job without a schedule also
-/// runs when it is created.
+/// runs when it is created, unless it is a gang.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
 #[serde(default, deny_unknown_fields, rename_all = "camelCase")]
@@ -37,6 +37,21 @@ pub struct Job {
 }
 
 impl Job {
+    /// Returns whether creating the job starts its first run. A gang is too costly for a run that
+    /// lacks the variables of a request.
+    pub fn runs_when_created(&self) -> bool {
+        !self.has_trigger() && self.gang.is_none()
+    }
+
+    /// Returns whether each run needs a request, including the first run.
+    pub fn runs_only_on_request(&self) -> bool {
+        !self.has_trigger() && self.gang.is_some()
+    }
+
+    fn has_trigger(&self) -> bool {
+        self.schedule.is_some() || self.run_on_deploy
+    }
+
     /// Returns whether a run waits until the earlier runs have ended.
     pub fn queues_runs(&self) -> bool {
         let overlap = self.schedule.as_ref().map(|schedule| schedule.overlap);

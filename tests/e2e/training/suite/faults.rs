@@ -52,6 +52,7 @@ fn attempt_and_queue_survive_a_killed_scheduler() -> Result<()> {
             "job create pair --gang 2 {MOST_OF_AN_AGENT} -- \
              until [ -e done ] || [ \"$QUICK\" ]; do sleep 0.1; done"
         ))?;
+        ann.run("job run pair")?;
         let ranks = ann.wait_for_attempt("pair", 1)?;
         ann.run("job run pair -e QUICK=yes")?;
 
@@ -68,11 +69,12 @@ fn attempt_and_queue_survive_a_killed_scheduler() -> Result<()> {
     })
 }
 
-/// Creates the job `pair`, whose ranks never end, and returns its tasks.
+/// Runs the job `pair`, whose ranks never end, and returns its tasks.
 fn start_gang(bed: &Testbed, flags: &str) -> Result<Vec<Value>> {
     let line =
         format!("job create pair --gang 2 {MOST_OF_AN_AGENT} {flags} -- exec sleep infinity");
     bed.developer.run(&line)?;
+    bed.developer.run("job run pair")?;
     bed.developer.wait_for_attempt("pair", 1)
 }
 

@@ -20,6 +20,7 @@ fn gangs_that_each_need_the_whole_cluster_take_turns() -> Result<()> {
         for team in [ann, &bob] {
             team.run(&format!("job create pair --gang 2 {MOST_OF_AN_AGENT} -- {MEETING}"))?;
             team.run("job run pair")?;
+            team.run("job run pair")?;
         }
 
         // The agents become free one by one, so fair shares would give one agent to each team.
@@ -45,6 +46,7 @@ fn gang_reserves_the_agents_that_another_team_would_keep_busy() -> Result<()> {
         bob.run("job run small")?;
         await_explanation(&bob, "small", "2 tasks running")?;
         ann.run(&format!("job create pair --gang 2 {MOST_OF_AN_AGENT} -- {MEETING}"))?;
+        ann.run("job run pair")?;
         await_explanation(ann, "pair", "keeps resources on 2 agents")?;
 
         // The later runs would take each agent as soon as it is free.
@@ -66,6 +68,7 @@ fn only_the_own_role_can_connect_to_a_rank() -> Result<()> {
         let bob = Developer::add(&mut bed.cluster, "bob", "bank")?;
         let ann = &bed.developer;
         ann.run(&format!("job create pair --gang 2 {MOST_OF_AN_AGENT} -- {SERVER}"))?;
+        ann.run("job run pair")?;
         ann.wait_for_attempt("pair", 1)?;
 
         for rank in 0..2 {

@@ -101,7 +101,8 @@ struct Scenario<'a> {
 impl<'a> Scenario<'a> {
     fn populate(world: &'a mut World, rng: &'a mut Rng) -> Self {
         for role in [BATCH, rng.choose(&ROLES), rng.choose(&ROLES)] {
-            AppApi::create(world, trainer::draw_gang(rng, role));
+            let id = create(world, trainer::draw_gang(rng, role));
+            AppApi::call(world, |api| trainer::start_run(api, id).ok());
         }
 
         let mut short_tasks = Vec::new();

@@ -1,7 +1,7 @@
 //! The effects of a plan that the changed fields of its definitions do not show.
 
 use mezzo_apps_model::project::{Release, ReleaseKind};
-use mezzo_apps_model::{App, PathId, PluginVolume};
+use mezzo_apps_model::{App, Job, PathId, PluginVolume};
 
 use super::Scheduler;
 use crate::plan::{VolumeEffects, separations};
@@ -76,6 +76,7 @@ impl Scheduler {
                         .push(format!("{id} runs once, and the deployment waits for its success"));
                 }
 
+                effects.extend(start_of_gang(transition.old.as_deref(), app));
                 effects.extend(self.effect_on_autoscaling(transition.old.as_deref(), app));
                 effects.extend(self.effects_on_plugin_volumes(transition.old.as_deref(), app));
                 if !is_carried {
@@ -254,4 +255,11 @@ impl Scheduler {
 
 fn kept_volumes(id: &PathId) -> String {
     format!("the volumes of {id} are kept; `mezzo app volumes rm {id} --force` deletes them")
+}
+
+/// Names the command that runs a new gang, because other jobs run when they are created.
+fn start_of_gang(old: Option<&App>, app: &App) -> Option<String> {
+    let needs_request = app.mezzo.job.as_ref().is_some_and(Job::runs_only_on_request);
+    (old.is_none() && needs_request)
+        .then(|| format!("`mezzo job run {}` starts a run of the gang", app.id))
 }

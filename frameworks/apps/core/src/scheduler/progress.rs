@@ -7,7 +7,7 @@ use mezzo_apps_model::api::DeploymentState::{
     AwaitingPromotion, Failed, Paused, Running, Succeeded,
 };
 use mezzo_apps_model::api::{self, DeploymentState, RunState};
-use mezzo_apps_model::{PathId, Timestamp};
+use mezzo_apps_model::{Job, PathId, Timestamp};
 use mezzo_types::Now;
 
 use super::Scheduler;
@@ -240,10 +240,9 @@ impl Scheduler {
     }
 }
 
-/// A new job without a schedule runs once, and is deployed when a run has succeeded.
+/// A job that runs when it is created is deployed when a run has succeeded.
 fn judge_first_run(workload: &Workload) -> Verdict {
-    let is_required = workload.app().mezzo.job.as_ref().is_some_and(|job| job.schedule.is_none())
-        && !workload.app().mezzo.runs_on_deploy()
+    let is_required = workload.app().mezzo.job.as_ref().is_some_and(Job::runs_when_created)
         && workload.runs().iter().all(|run| run.state != RunState::Succeeded);
     if !is_required || workload.runs().is_empty() {
         return (Succeeded, None);

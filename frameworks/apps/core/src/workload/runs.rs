@@ -101,7 +101,7 @@ impl Runs {
     pub fn define(&mut self, job: &Job, is_new: bool, instances: &mut Instances, cx: &mut Context) {
         self.skip_missed(job, cx.time());
         self.end_decided(job, instances, cx);
-        if is_new && job.schedule.is_none() && !job.run_on_deploy {
+        if is_new && job.runs_when_created() {
             self.start(cx.time());
         }
     }

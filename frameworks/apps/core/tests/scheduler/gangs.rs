@@ -1,6 +1,7 @@
 //! Jobs whose tasks start together and end together.
 
 use mezzo_apps_core::{Command, Input};
+use mezzo_apps_model::api::DeploymentState;
 use mezzo_apps_model::api::RunState::{self, Active, Failed, Stopped, Succeeded};
 use mezzo_proto::v1::TaskState::{self, TaskFailed, TaskFinished, TaskGone, TaskKilled};
 use mezzo_proto::v1::task_status::Reason;
@@ -8,6 +9,7 @@ use serde_json::{Value, json};
 
 use crate::cluster::ClusterExt;
 use crate::network;
+use crate::run_queue::start_with;
 use crate::world::{Records, World, app, id};
 
 pub const TRAIN: &str = "/train";
@@ -24,9 +26,17 @@ pub fn cluster(agents: usize) -> World {
     world
 }
 
+/// Defines apps and jobs, and requests a run of each gang among them.
+pub fn submit(world: &mut World, definitions: &[Value]) {
+    world.put(definitions);
+    for gang in definitions.iter().filter(|job| job["mezzo"]["job"]["gang"].is_object()) {
+        world.start_run(gang["id"].as_str().unwrap()).unwrap();
+    }
+}
+
 fn running(agents: usize, gang: Value) -> World {
     let mut world = cluster(agents);
-    world.put(&[gang]);
+    submit(&mut world, &[gang]);
     world.run(1.0);
     world
 }
@@ -34,7 +44,7 @@ fn running(agents: usize, gang: Value) -> World {
 /// Returns a world in which the COMMIT of a gang of two is the next call to reach the master.
 fn committing() -> World {
     let mut world = cluster(2);
-    world.put(&[gang(2, 0)]);
+    submit(&mut world, &[gang(2, 0)]);
     while world.calls.front().is_none_or(|call| call.commit.is_none()) {
         assert!(world.step(world.cluster.now_ms));
     }
@@ -71,6 +81,18 @@ pub fn records() -> Records {
 
     world.records.retain(|key, _| key.contains("train"));
     world.records
+}
+
+#[test]
+fn definition_starts_no_run() {
+    let mut world = cluster(2);
+    let query = world.apply(&[gang(2, 0)]).unwrap();
+    assert_eq!(world.wait(&query), DeploymentState::Succeeded);
+    assert!(world.scheduler.runs(&id(TRAIN)).is_empty());
+
+    start_with(&mut world, TRAIN, &[("RATE", "0.01")]).unwrap();
+    assert_eq!(variable(&world, "MEZZO_JOB_RUN"), ["1"; 2]);
+    assert_eq!(variable(&world, "RATE"), ["0.01"; 2]);
 }
 
 #[test]
@@ -268,7 +290,7 @@ fn lasting_conflict_is_explained_and_tried_rarely() {
     let mut world = cluster(2);
     // Each offer stays within the limit, but the gang does not.
     world.cluster.cpu_limit = Some(16.0);
-    world.put(&[gang(2, 0)]);
+    submit(&mut world, &[gang(2, 0)]);
     world.run(60.0);
 
     assert_eq!(run(&world), (Active, 0, 0));
@@ -305,7 +327,7 @@ fn refused_commit_fails_the_attempt_with_the_masters_reason() {
 fn crash_after_any_effect_leaves_one_whole_attempt() {
     for effects in 0..60 {
         let mut world = cluster(4);
-        world.put(&[gang(2, 1)]);
+        submit(&mut world, &[gang(2, 1)]);
         world.crash_after = Some(effects);
         world.run(15.0);
         world.cluster.report(&world.ids(TRAIN)[0], TaskFailed);
@@ -323,7 +345,7 @@ fn gang_finds_the_rack_that_is_large_enough() {
     definition["constraints"] = json!([["rack", "CLUSTER"]]);
     let mut world = cluster(4);
     world.cluster.set_deactivated(2, true);
-    world.put(&[definition]);
+    submit(&mut world, &[definition]);
     world.run(1.0);
     assert_eq!(world.tasks(TRAIN, |task| task.agent), [1, 3]);
 }
@@ -333,7 +355,7 @@ fn commit_drops_no_launch_of_another_app() {
     let mut definition = gang(2, 0);
     definition["cpus"] = json!(1);
     let mut world = cluster(2);
-    world.put(&[app("/before", 1, json!({})), definition, app("/web", 2, json!({}))]);
+    submit(&mut world, &[app("/before", 1, json!({})), definition, app("/web", 2, json!({}))]);
     world.run(1.0);
     assert_eq!((world.cluster.live_tasks().count(), world.checker.launches()), (5, 5));
 }

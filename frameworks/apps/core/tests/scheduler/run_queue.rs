@@ -9,7 +9,7 @@ use mezzo_proto::v1::TaskState::{TaskFailed, TaskFinished};
 use serde_json::{Value, json};
 
 use crate::cluster::ClusterExt;
-use crate::gangs::{TRAIN, cluster, gang};
+use crate::gangs::{TRAIN, cluster, gang, submit};
 use crate::world::{World, app, by_ann, id, job};
 
 /// Returns a gang whose tasks each need a whole agent.
@@ -19,9 +19,9 @@ pub fn named_gang(name: &str, size: u32) -> Value {
     definition
 }
 
-/// Defines a job, which requests its first run, and lets a second pass.
+/// Defines a job, requests its first run, and lets a second pass.
 pub fn request(world: &mut World, job: Value) {
-    world.put(&[job]);
+    submit(world, &[job]);
     world.run(1.0);
 }
 
@@ -93,7 +93,7 @@ fn small_gang_does_not_pass_an_earlier_gang_of_its_role() {
 #[test]
 fn gang_keeps_its_place_through_a_conflict() {
     let mut world = cluster(2);
-    world.put(&[named_gang("/first", 2), named_gang("/second", 1)]);
+    submit(&mut world, &[named_gang("/first", 2), named_gang("/second", 1)]);
     while world.calls.front().is_none_or(|call| call.commit.is_none()) {
         assert!(world.step(world.cluster.now_ms));
     }
