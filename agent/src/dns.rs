@@ -14,7 +14,7 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use mezzo_access::AuthChannel;
 use mezzo_agent_containerizer::{LAUNCHER_SOCKET, SocketStore};
-use mezzo_agent_dns::{Directory, Dns, HostSockets, StableNames, TaskScopes};
+use mezzo_agent_dns::{Directory, Dns, HostSockets, StableNames, TaskRanges, TaskScopes};
 use mezzo_proto::internal::v1::names_client::NamesClient;
 use mezzo_proto::internal::v1::{LookupRequest, LookupResponse};
 use nix::sys::socket::{setsockopt, sockopt};
@@ -129,6 +129,10 @@ pub(crate) struct DnsServer {
 }
 
 impl DnsServer {
+    pub(crate) fn task_ranges(&self) -> &TaskRanges {
+        self.dns.task_ranges()
+    }
+
     pub(crate) fn task_scopes(&self) -> &TaskScopes {
         self.dns.task_scopes()
     }
@@ -167,6 +171,7 @@ impl DnsServer {
 
     pub(crate) fn close(&self, name: &str) {
         self.sockets.remove(name);
+        self.task_ranges().remove(name);
     }
 }
 

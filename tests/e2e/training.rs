@@ -15,9 +15,12 @@ use anyhow::{Result, ensure};
 use self::testbed::{MOST_OF_AN_AGENT, Testbed, check_contains};
 
 /// A script for two ranks that ends only if both run at the same time. Each rank must resolve all
-/// names at its first try. Rank 1 then sends `$GREETING` to rank 0, which prints the greeting.
+/// names at its first try, and needs no outside resolver for their reverse names. Rank 1 then sends
+/// `$GREETING` to rank 0, which prints the greeting.
 const MEETING: &str = r#"
-    for host in $(echo "$MEZZO_GANG_HOSTS" | tr , ' '); do getent hosts "$host" || exit 1; done
+    for host in $(echo "$MEZZO_GANG_HOSTS" | tr , ' '); do
+        entry=$(getent hosts "$host") && dig -x "${entry%% *}" | grep NXDOMAIN || exit 1
+    done
     if [ "$PET_NODE_RANK" = 0 ]; then
         exec busybox nc -l -p "$PET_MASTER_PORT" -e sh -c 'cat >&2'
     fi

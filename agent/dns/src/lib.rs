@@ -16,6 +16,7 @@
 //! | `cluster_names` | names of the cluster network |
 //! | `stable_names` | the table of stable addresses |
 //! | `task_scope`, `task_scopes` | names that depend on the asking task |
+//! | `task_ranges` | addresses whose reverse lookups stay on the agent |
 //! | `forwarder` | other names |
 
 mod answer;
@@ -27,6 +28,7 @@ mod host;
 mod query;
 mod server;
 mod stable_names;
+mod task_ranges;
 mod task_scope;
 mod task_scopes;
 
@@ -38,5 +40,6 @@ pub use host::{HostSockets, PORT};
 pub use query::Query;
 pub use server::Dns;
 pub use stable_names::{AddressNames, StableNames};
+pub use task_ranges::TaskRanges;
 pub use task_scope::TaskScope;
 pub use task_scopes::TaskScopes;

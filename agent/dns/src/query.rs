@@ -1,6 +1,6 @@
 //! Parses queries, and the cluster's names in them.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 
 use hickory_proto::op::{Header, HeaderCounts, Message, MessageType, OpCode, ResponseCode};
 use hickory_proto::rr::{DNSClass, Name, RecordType};
@@ -9,6 +9,7 @@ use mezzo_types::{CLUSTER_DOMAIN, VIP_DOMAIN, cluster_name_zone, dns_label};
 
 use crate::cache::Key;
 use crate::stable_names::StableNames;
+use crate::task_ranges::TaskRanges;
 use crate::task_scope::{Meaning, TaskScope};
 
 /// Maximum number of entries in a section of a query. Resolvers send one question and at most two
@@ -33,6 +34,8 @@ pub(crate) enum Subject {
     Address(IpAddr),
     /// The addresses of all these names together.
     Instances(Vec<Key>, Selection),
+    /// `5.0.192.10.in-addr.arpa`, the reverse name of an address on a built-in network.
+    ReverseName,
     Error(ResponseCode),
 }
 
@@ -74,6 +77,17 @@ impl Query {
         Some(Self { message, subject })
     }
 
+    /// Keeps the reverse names of the addresses in `ranges` from the host's resolvers. PyTorch and
+    /// many servers look up each peer, and would stall while those resolvers are silent.
+    pub(crate) fn apply_ranges(&mut self, ranges: &TaskRanges) {
+        if self.subject == Subject::Foreign
+            && let Some(question) = self.message.queries.first()
+            && parse_reverse_name(&question.name).is_some_and(|address| ranges.contains(address))
+        {
+            self.subject = Subject::ReverseName;
+        }
+    }
+
     /// Gives the name the meaning that it has for the task at `address`.
     pub(crate) fn apply_scope(&mut self, address: IpAddr, scope: &TaskScope, table: &StableNames) {
         let Some(question) = self.message.queries.first() else { return };
@@ -84,7 +98,7 @@ impl Query {
                 scope.is_internal || hidden.contains(&question.query_type)
             }
             Subject::Instances(keys, _) => matches!(keys[..], [Key::Cluster(_)]),
-            Subject::Address(_) | Subject::Error(_) => false,
+            Subject::Address(_) | Subject::ReverseName | Subject::Error(_) => false,
         };
         if !may_be_scoped {
             return;
@@ -177,4 +191,14 @@ pub(crate) fn name_of(address: IpAddr) -> Option<Name> {
 fn parse_address(label: &str) -> Option<IpAddr> {
     let address = label.strip_prefix("ip-")?;
     [".", ":"].into_iter().find_map(|separator| address.replace('-', separator).parse().ok())
+}
+
+fn parse_reverse_name(name: &Name) -> Option<Ipv4Addr> {
+    let labels = labels_of(name);
+    match &Vec::from_iter(labels.iter().map(String::as_str))[..] {
+        [fourth, third, second, first, "in-addr", "arpa"] => {
+            format!("{first}.{second}.{third}.{fourth}").parse().ok()
+        }
+        _ => None,
+    }
 }

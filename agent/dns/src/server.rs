@@ -20,6 +20,7 @@ use crate::clients::{Client, Clients, Pool, Slot, Transport};
 use crate::forwarder::Forwarder;
 use crate::query::{Query, Selection, Subject};
 use crate::stable_names::StableNames;
+use crate::task_ranges::TaskRanges;
 use crate::task_scopes::TaskScopes;
 use crate::{answer, cluster_names};
 
@@ -38,6 +39,7 @@ const STOP_TIMEOUT: Duration = Duration::from_millis(500);
 pub struct Dns {
     cache: Arc<Cache>,
     stable_names: StableNames,
+    task_ranges: TaskRanges,
     task_scopes: TaskScopes,
     forwarder: Arc<Forwarder>,
     clients: Arc<Clients>,
@@ -52,6 +54,7 @@ impl Dns {
         Self {
             cache: Cache::new(directory),
             stable_names: StableNames::default(),
+            task_ranges: TaskRanges::default(),
             task_scopes: TaskScopes::default(),
             forwarder: Arc::new(Forwarder::new(resolvers)),
             clients: Clients::new(),
@@ -62,6 +65,11 @@ impl Dns {
     /// Returns the table of stable addresses, which the agent fills.
     pub fn stable_names(&self) -> &StableNames {
         &self.stable_names
+    }
+
+    /// Returns the table of the built-in networks' ranges, which the agent fills.
+    pub fn task_ranges(&self) -> &TaskRanges {
+        &self.task_ranges
     }
 
     /// Returns the table of the tasks on the cluster network, which the agent fills.
@@ -186,6 +194,7 @@ impl Dns {
 
     async fn respond(&self, packet: &[u8], slot: &mut Slot) -> Option<Vec<u8>> {
         let mut query = Query::parse(packet)?;
+        query.apply_ranges(&self.task_ranges);
         if let Some(address) = slot.client.address
             && let Some(scope) = self.task_scopes.get(address)
         {
@@ -209,6 +218,8 @@ impl Dns {
                 Some(response) => return Some(response),
                 None => answer::empty(&message, ResponseCode::ServFail),
             },
+            // Names would let any task list the apps of other roles, by trying all addresses.
+            Subject::ReverseName => answer::of_instances(&message, &[], &Selection::default()),
             Subject::Address(address) => {
                 let instance = answer::instance_at(address);
                 answer::of_instances(&message, &[instance], &Selection::default())

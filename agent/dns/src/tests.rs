@@ -176,6 +176,25 @@ async fn tells_missing_names_from_failures_and_refusals() {
 }
 
 #[tokio::test]
+async fn denies_reverse_names_of_task_addresses_and_forwards_other_reverse_names() {
+    use ResponseCode::{NXDomain, ServFail};
+    let closed_port = SocketAddr::from(([127, 0, 0, 1], 1));
+    let dns = Dns::new(Arc::new(FakeMaster::default()), vec![closed_port]);
+    dns.task_ranges().insert("cluster".to_owned(), vec!["10.192.0.0/12".parse().unwrap()]);
+    let server = Server::serve(dns.clone()).await;
+    let ask = async |name| {
+        let metadata = server.ask(&query(name, RecordType::PTR)).await.metadata;
+        (metadata.response_code, metadata.authoritative)
+    };
+
+    assert_eq!(ask("2.4.192.10.IN-ADDR.arpa").await, (NXDomain, true));
+    assert_eq!(ask("10.192.4.2.in-addr.arpa").await, (ServFail, false));
+
+    dns.task_ranges().remove("cluster");
+    assert_eq!(ask("2.4.192.10.in-addr.arpa").await, (ServFail, false));
+}
+
+#[tokio::test]
 async fn truncates_long_answer_only_over_udp() {
     let server = Server::start().await;
     let query = query("many.f.mesos", RecordType::A);

@@ -6,6 +6,7 @@ use std::ops::Range;
 use std::path::Path;
 
 use futures::future::BoxFuture;
+use ipnet::Ipv4Net;
 use tokio::net::{TcpListener, UdpSocket};
 use tokio_util::task::AbortOnDropHandle;
 
@@ -52,6 +53,9 @@ pub trait Services: Send + Sync {
     fn inherit_dns(&self, _clients: DnsClients<'_>) -> Option<(net::UdpSocket, net::TcpListener)> {
         None
     }
+
+    /// Announces the address ranges of a built-in network, until [`close_dns`](Self::close_dns).
+    fn set_dns_ranges(&self, _clients: DnsClients<'_>, _ranges: Vec<Ipv4Net>) {}
 
     /// Closes the sockets that were kept open for `clients`, if any.
     fn close_dns(&self, _clients: DnsClients<'_>) {}

@@ -11,7 +11,7 @@ use std::net::{self, Ipv4Addr};
 use futures::future::BoxFuture;
 use mezzo_agent_containerizer::NamespaceKey;
 use mezzo_agent_dns::TaskScope;
-use mezzo_agent_network::{Attachment, DnsClients, Namespace, Services};
+use mezzo_agent_network::{Attachment, DnsClients, Ipv4Net, Namespace, Services};
 use mezzo_http_server::{ConnectionLimiter, PageRules, serve};
 use mezzo_types::ContainerId;
 use tokio::net::{TcpListener, UdpSocket};
@@ -66,6 +66,12 @@ impl Services for NamespaceServices {
 
     fn inherit_dns(&self, clients: DnsClients<'_>) -> Option<(net::UdpSocket, net::TcpListener)> {
         self.dns.as_ref()?.inherit(&socket_name(clients))
+    }
+
+    fn set_dns_ranges(&self, clients: DnsClients<'_>, ranges: Vec<Ipv4Net>) {
+        if let Some(dns) = &self.dns {
+            dns.task_ranges().insert(socket_name(clients), ranges);
+        }
     }
 
     fn close_dns(&self, clients: DnsClients<'_>) {

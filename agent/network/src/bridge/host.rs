@@ -16,11 +16,11 @@ use super::probe::Probe;
 use super::rules::{self, Rules};
 use super::subnets::Subnets;
 use super::{Bridge, Kind, State, veth};
-use crate::NetworkError;
 use crate::error::{failed_to, log_failure};
 use crate::links::Links;
 use crate::netlink::optional;
 use crate::services::DnsSockets;
+use crate::{ClusterSettings, NetworkError};
 
 /// Ports for the DNS server, to which the rules redirect port 53. The host may need port 53 itself,
 /// and any user could take an unprivileged port while the agent is down.
@@ -124,6 +124,10 @@ impl Bridge {
             // The first container may need the detour. The monitor reports a failure if it lasts.
             probe.check_dns(|| rules.add_dns_detour()).ok();
         }
+
+        let mut ranges = vec![subnets.v4];
+        ranges.extend(state.settings().map(ClusterSettings::routed_range));
+        self.services.set_dns_ranges(self.kind.dns_clients(), ranges);
 
         let name = self.kind.name();
         tracing::info!(link = gateway.name(), subnet = %subnets.v4, "the {name} network is ready");

@@ -91,14 +91,7 @@ fn with_software(test: impl FnOnce(&mut Testbed, &str, &Path) -> Result<()>) -> 
     let host_paths = format!("{software}:ro,{shared}");
     let variables =
         [("MEZZO_DOCKER_REGISTRY", &*registry), ("MEZZO_ALLOWED_HOST_PATHS", &*host_paths)];
-    Testbed::start(2, &variables, |bed| {
-        // PyTorch looks up the names of its peers' addresses. These lookups go to the host's DNS
-        // servers, which the machines cannot reach; without a route, they fail at once.
-        for agent in &bed.agents {
-            agent.host().shell("ip route replace unreachable default")?;
-        }
-        test(bed, &flags, checkpoints.path())
-    })
+    Testbed::start(2, &variables, |bed| test(bed, &flags, checkpoints.path()))
 }
 
 fn open_to_all(path: &Path) -> Result<()> {
