@@ -23,7 +23,7 @@ pub(crate) enum StorageError {
     Missing(String),
     #[error("could not look up the backup storage: the master did not answer; try again")]
     Timeout,
-    #[error("could not look up the backup storage: {0}")]
+    #[error("could not look up the backup storage")]
     Master(#[from] OperatorError),
 }
 
@@ -50,7 +50,7 @@ impl Storages {
         &mut self,
         roles: BTreeSet<&str>,
         master: &Master,
-    ) -> Option<BTreeMap<String, StorageVersion>> {
+    ) -> Option<BTreeMap<String, Option<StorageVersion>>> {
         let now = Instant::now();
         if self.next_lookup.is_some_and(|due| now < due) {
             return None;
@@ -76,14 +76,17 @@ impl Storages {
 /// Fails unless `role` has a storage.
 pub(crate) async fn require(master: &Master, role: &str) -> Result<(), StorageError> {
     match version_of(master, role).await? {
-        StorageVersion(0) => Err(StorageError::Missing(role.to_owned())),
-        _ => Ok(()),
+        Some(_) => Ok(()),
+        None => Err(StorageError::Missing(role.to_owned())),
     }
 }
 
-async fn version_of(master: &Master, role: &str) -> Result<StorageVersion, StorageError> {
+/// Returns `None` if `role` has no storage.
+async fn version_of(master: &Master, role: &str) -> Result<Option<StorageVersion>, StorageError> {
     let names = [BACKUP_STORAGE_SECRET.to_owned()];
     let lookup = timeout(LOOKUP_TIMEOUT, master.find_secrets(role, &names));
     let found = lookup.await.map_err(|_| StorageError::Timeout)??;
-    Ok(StorageVersion(found.versions.first().copied().unwrap_or_default()))
+
+    // The master reports a missing secret as version 0.
+    Ok(found.versions.first().copied().filter(|number| *number != 0).map(StorageVersion))
 }

@@ -11,36 +11,41 @@ use crate::plan::Origin;
 /// The name of the plan that makes a package's backups.
 pub const BACKUP_PLAN: &str = "backup";
 
-/// The version of a role's backup storage. It changes with the bucket or the keys, and is 0 while
-/// the role has no storage.
+/// The version of a role's backup storage. It changes with the bucket or the keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StorageVersion(pub u64);
 
-/// Decides when the storage calls for a backup.
-#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
-#[serde(transparent)]
-pub(crate) struct StorageTrigger {
-    /// The version that has started the latest such backup.
-    started_by: Option<StorageVersion>,
+/// Decides when the storage calls for a backup. Remembers the storage that has started the latest
+/// such backup.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum StorageTrigger {
+    #[default]
+    Unused,
+    /// The removal of a storage starts a backup too, whose failure tells the user.
+    Removal,
+    #[serde(untagged)]
+    Version(StorageVersion),
 }
 
 impl StorageTrigger {
+    /// Returns the trigger after `storage` has started a backup.
+    pub fn started_by(storage: Option<StorageVersion>) -> Self {
+        storage.map_or(Self::Removal, Self::Version)
+    }
+
     pub fn is_unused(&self) -> bool {
-        self.started_by.is_none()
+        *self == Self::Unused
     }
 
     /// Returns the origin of the backup that is due with the storage `current`.
     ///
     /// The first backup completes the deployment or update that has turned backups on. Later
     /// backups must not wait for an update that is stuck.
-    pub fn due(self, current: StorageVersion) -> Option<Origin> {
-        match self.started_by {
-            None => Some(Origin::Sequel),
-            Some(version) => (version != current).then_some(Origin::Schedule),
+    pub fn due(self, current: Option<StorageVersion>) -> Option<Origin> {
+        if self.is_unused() {
+            return Some(Origin::Sequel);
         }
-    }
-
-    pub fn started(&mut self, version: StorageVersion) {
-        self.started_by = Some(version);
+        (self != Self::started_by(current)).then_some(Origin::Schedule)
     }
 }

@@ -33,8 +33,8 @@ pub(crate) struct Context {
     pub unreadable: BTreeMap<String, Unreadable>,
     /// True if the masters were ever restored from a backup, so that an unknown task may be wanted.
     pub was_restored: bool,
-    /// The backup storages that the shell has reported, by role.
-    pub storages: BTreeMap<String, StorageVersion>,
+    /// The backup storages that the shell has reported, by role. `None` if the role has no storage.
+    pub storages: BTreeMap<String, Option<StorageVersion>>,
     /// The unanswered inverse offers.
     pub drains: BTreeMap<AgentId, Drain>,
     /// Number of events that have changed the problems of agents.

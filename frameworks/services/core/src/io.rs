@@ -42,7 +42,8 @@ pub enum Input {
     OperationUpdate(v1::OperationStatus),
     AgentConditions(v1::scheduler::event::AgentConditions),
     /// The versions of the storages of [`storage_roles`](crate::Scheduler::storage_roles).
-    Storages(BTreeMap<String, StorageVersion>),
+    /// `None` if the role has no storage.
+    Storages(BTreeMap<String, Option<StorageVersion>>),
 }
 
 /// A request about one service; see [`Scheduler::draft`](crate::Scheduler::draft).

@@ -7,6 +7,7 @@ use mezzo_http_server::BodyError;
 use mezzo_scheduler_shell::{DispatchError, refusal};
 use mezzo_sdk::OperatorError;
 use mezzo_services_core::Error;
+use mezzo_telemetry::chain;
 
 use super::secrets::SecretError;
 use crate::storages::StorageError;
@@ -23,7 +24,7 @@ pub(super) enum ApiError {
     Dispatch(#[from] DispatchError),
     #[error(transparent)]
     Secret(#[from] SecretError),
-    #[error(transparent)]
+    #[error("{}", chain(.0))]
     Storage(#[from] StorageError),
     #[error("could not list the pods on the master: {0}")]
     Master(#[from] OperatorError),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::Service;
-use crate::backups::BACKUP_PLAN;
+use crate::backups::{BACKUP_PLAN, StorageTrigger};
 use crate::context::Context;
 use crate::node::{Goal, Mode, Node};
 use crate::package::complete;
@@ -217,7 +217,7 @@ impl Service {
             && let Some(origin) = self.storage_trigger.due(version)
             && self.run_plan(BACKUP_PLAN, origin, &Values::new()).is_ok()
         {
-            self.storage_trigger.started(version);
+            self.storage_trigger = StorageTrigger::started_by(version);
         }
     }
 

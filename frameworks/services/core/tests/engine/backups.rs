@@ -32,7 +32,10 @@ pub fn manifest() -> String {
 /// Changes the storage or its use, for the simulation.
 pub fn disturb(world: &mut World) {
     match world.random(6) {
-        0 => world.storage = StorageVersion(world.random(4)),
+        0 => {
+            let number = world.random(4);
+            world.storage = (number > 0).then_some(StorageVersion(number));
+        }
         1 | 2 => {
             let is_on = world.random(3) > 0;
             let _ = world.set("backups", is_on);
@@ -63,7 +66,7 @@ pub fn disturb(world: &mut World) {
 /// Checks that a new storage gets a backup from a ready service, unless its backups are off.
 pub fn check_at_rest(world: &mut World) {
     world.finish();
-    world.storage = StorageVersion(u64::MAX);
+    world.storage = Some(StorageVersion(u64::MAX));
     let is_on = world.status().parameters["backups"] == true;
     assert_eq!(backups_in(&world.finish()), usize::from(is_on));
 }
@@ -132,16 +135,16 @@ fn new_storage_gets_a_backup_during_a_stuck_update() {
     world.set("version", BROKEN).unwrap();
     world.wait_for_failure();
 
-    world.storage = StorageVersion(2);
+    world.storage = Some(StorageVersion(2));
     world.run_until(|world| world.cluster.find("backup", "").is_some());
 }
 
 #[test]
 fn storage_that_changes_during_a_backup_gets_the_next_backup() {
     let mut world = deployed();
-    world.storage = StorageVersion(2);
+    world.storage = Some(StorageVersion(2));
     world.run_until(|world| world.cluster.find("backup", "").is_some());
-    world.storage = StorageVersion(3);
+    world.storage = Some(StorageVersion(3));
 
     let history = world.finish();
     assert_eq!(backups_in(&history), 2, "{history}");
@@ -152,8 +155,9 @@ fn storage_that_changes_during_a_backup_gets_the_next_backup() {
 fn failed_backup_ends_when_backups_are_turned_off() {
     let mut world = deployed();
     world.exit_codes.insert("backup", 1);
-    world.storage = StorageVersion(0);
+    world.storage = None;
     world.wait_for_failure();
+    world.fail_over();
     assert_eq!(state(&world), BackupState::Failed);
 
     world.set("backups", false).unwrap();

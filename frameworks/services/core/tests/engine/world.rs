@@ -38,7 +38,7 @@ pub struct World {
     /// Probability with which the scheduler crashes between a write and its calls.
     pub failover_percent: u64,
     /// The backup storage of each role.
-    pub storage: StorageVersion,
+    pub storage: Option<StorageVersion>,
     /// The package with which the service was created.
     pub manifest: String,
     pub now: Now,
@@ -73,7 +73,7 @@ impl World {
             names: [].into(),
             exit_codes: [].into(),
             failover_percent: 0,
-            storage: StorageVersion(1),
+            storage: Some(StorageVersion(1)),
             manifest: manifest.to_owned(),
             now,
             store,
