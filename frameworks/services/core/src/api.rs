@@ -155,10 +155,10 @@ pub enum ServiceState {
     Ready,
     /// A plan or a deletion has not ended.
     Busy,
-    /// A node is neither ready nor stopped on request, or the service is held after a restore of
-    /// the masters.
+    /// A node is neither ready nor stopped on request, a backup has failed, or the service is held
+    /// after a restore of the masters.
     Degraded,
-    /// A step has failed, or the record is unreadable.
+    /// A step has failed in a plan other than the backup, or the record is unreadable.
     Failed,
     /// Only the volumes are left.
     Deleted,

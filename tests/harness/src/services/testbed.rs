@@ -91,7 +91,8 @@ pub trait ServiceTestbed {
                 reported = status["reasons"].clone();
                 eprintln!("{name} after {} s: {reported}", start.elapsed().as_secs());
             }
-            if status["state"] == "failed" {
+            let mut plans = status["plans"].as_array().into_iter().flatten();
+            if status["state"] == "failed" || plans.any(|plan| plan["state"] == "failed") {
                 return Ok(Err(anyhow!("{name} has failed: {status}")));
             }
             bail!("the status is {status}")

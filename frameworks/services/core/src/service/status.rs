@@ -99,16 +99,20 @@ impl Service {
 
     fn state(&self) -> ServiceState {
         let mut nodes = self.nodes.values();
+        let mut failed = self.plans.iter().filter(|plan| plan.has(StepState::Failed));
+
         match self.deletion {
             _ if self.is_held() => ServiceState::Degraded,
             Some(Deletion::KeepData) if nodes.all(|node| node.pod.is_none()) => {
                 ServiceState::Deleted
             }
             Some(_) => ServiceState::Busy,
-            None if self.plans.iter().any(|plan| plan.has(StepState::Failed)) => {
-                ServiceState::Failed
+            // The clients of a service do not notice that its backup has failed.
+            None if failed.any(|plan| plan.header.name != BACKUP_PLAN) => ServiceState::Failed,
+            None if self.plans.iter().any(|plan| !plan.has(StepState::Failed)) => {
+                ServiceState::Busy
             }
-            None if !self.plans.is_empty() => ServiceState::Busy,
+            None if !self.plans.is_empty() => ServiceState::Degraded,
             None if nodes
                 .all(|node| matches!(node.state(), NodeState::Ready | NodeState::Stopped)) =>
             {

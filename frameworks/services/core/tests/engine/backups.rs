@@ -114,6 +114,19 @@ fn failed_first_backup_delays_neither_apps_nor_the_schedule() {
 }
 
 #[test]
+fn failed_backup_degrades_the_service_and_hides_no_other_failure() {
+    let mut world = deployed();
+    world.exit_codes.insert("backup", 1);
+    world.storage = Some(StorageVersion(2));
+    world.wait_for_failure();
+    assert_eq!(world.status().state, ServiceState::Degraded);
+    assert_eq!(world.status().problems, ["backup has failed"]);
+
+    world.set("version", BROKEN).unwrap();
+    world.run_until(|world| world.status().state == ServiceState::Failed);
+}
+
+#[test]
 fn cancelled_backup_stays_failed_until_a_backup_succeeds() {
     let mut world = World::new(0, &manifest().replace("0 3 * * *", "*/10 * * * *"));
     world.finish();

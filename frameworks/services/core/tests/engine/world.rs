@@ -7,7 +7,7 @@ use std::time::Duration;
 use mezzo_proto::v1::TaskState::*;
 use mezzo_services_core::api::{
     Changes, NodeAction, NodeSelection, NodeState, NodeStatus, PackageSource, PlanAction,
-    ServiceState, ServiceStatus,
+    PlanState, ServiceState, ServiceStatus,
 };
 use mezzo_services_core::{
     Command, Config, Effect, Error, Files, Input, Scheduler, StorageVersion,
@@ -202,7 +202,9 @@ impl World {
 
     #[track_caller]
     pub fn wait_for_failure(&mut self) {
-        self.run_until(|world| world.status().state == ServiceState::Failed);
+        self.run_until(|world| {
+            world.status().plans.iter().any(|plan| plan.state == PlanState::Failed)
+        });
     }
 
     pub fn fail_over(&mut self) {
