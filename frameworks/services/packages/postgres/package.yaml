@@ -69,13 +69,10 @@ nodes:
           where: node.running and node.mode == 'restart' and node.operation != 'replace'
           run: remove_lost_members
           env:
-            # The user has given up the other members, and no successor has started yet.
-            IS_LAST_MEMBER: >-
-              {{ nodes.etcd | selectattr('mode', 'eq', 'restart') | rejectattr('operation', 'eq', 'replace') | list | length == 1
-              and nodes.etcd | rejectattr('mode', 'eq', 'restart') | selectattr('running') | list | length == 0 }}
+            IS_LAST_MEMBER: "{% from 'nodes.j2' import has_one_member_left %}{{ has_one_member_left() }}"
         - run: enroll_member
           env:
-            HAS_MEMBERS: "{{ 'restart' in nodes.etcd | map(attribute='mode') }}"
+            HAS_MEMBERS: "{% from 'nodes.j2' import has_data %}{{ has_data(nodes.etcd) }}"
             TOKEN: "{{ nodes.etcd | map(attribute='id') | join }}"
       after_start:
         - when: nodes.server | selectattr('leader') | list
@@ -102,7 +99,7 @@ nodes:
     ports: {sql: "{{ parameters.port }}", api: auto}
     env:
       FAILOVER: "{{ parameters.servers > 1 }}"
-      HAS_PEERS: "{{ 'restart' in nodes.server | rejectattr('name', 'eq', node.name) | map(attribute='mode') }}"
+      HAS_PEERS: "{% from 'nodes.j2' import has_data %}{{ has_data(nodes.server | rejectattr('name', 'eq', node.name)) }}"
       SYNCHRONOUS: "{{ parameters.synchronous }}"
       SELF: "{{ node.address }}:{{ node.ports.sql }}"
       SELF_API: "{{ node.address }}:{{ node.ports.api }}"
@@ -218,8 +215,8 @@ endpoints:
   url: "{% from 'endpoints.j2' import url %}{{ url() }}"
   libpq_url: "{% from 'endpoints.j2' import url %}{{ url() }}&connect_timeout=2&keepalives_idle=5&keepalives_interval=2"
   primary: "{% from 'endpoints.j2' import primary %}{{ primary() }}"
-  members: "{% for peer in nodes.server %}{{ peer.host }}:{{ peer.ports.sql }}{{ '' if loop.last else ',' }}{% endfor %}"
-  addresses: "{% for peer in nodes.server %}{{ peer.address }}:{{ peer.ports.sql }}{{ '' if loop.last else ',' }}{% endfor %}"
+  members: "{% from 'endpoints.j2' import servers %}{{ servers('host') }}"
+  addresses: "{% from 'endpoints.j2' import servers %}{{ servers('address') }}"
   database: app
   user: app
   password: "{{ parameters.password }}"
