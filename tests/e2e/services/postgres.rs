@@ -3,8 +3,9 @@
 use std::path::Path;
 use std::process::Command;
 
-use anyhow::{Result, anyhow, ensure};
-use mezzo_tests_harness::{JoinedServiceCluster, PostgresTools, ServiceTestbed, output};
+use anyhow::{Context, Result, anyhow, ensure};
+use mezzo_tests_harness::{JoinedServiceCluster, Machine, PostgresTools, ServiceTestbed, output};
+use nix::unistd::Pid;
 use serde_json::Value;
 
 use super::ledger::Ledger;
@@ -60,13 +61,28 @@ fn query_with(
     options: &str,
     sql: &str,
 ) -> Result<String> {
+    query_from(&cluster.laptop, &cluster.endpoints(service)?, options, sql)
+}
+
+/// Like [`query_with`], for a client on `machine` that has the service's `endpoints`.
+fn query_from(machine: &Machine, endpoints: &Value, options: &str, sql: &str) -> Result<String> {
     let mut command = Command::new(PostgresTools::install()?.python());
     command.arg("-B").arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("services").join(CLIENT));
-    command.args([&cluster.endpoints(service)?.to_string(), options, sql]);
+    command.args([&endpoints.to_string(), options, sql]);
 
-    let result = cluster.as_client(|| output(&mut command))?;
+    let result = machine.host().run(|| output(&mut command))?;
     ensure!(result.status.success(), "{sql}: {}", String::from_utf8_lossy(&result.stderr));
     Ok(String::from_utf8(result.stdout)?)
+}
+
+/// Returns a process of `node` whose command line contains `words`.
+fn process_of(cluster: &JoinedServiceCluster, node: &Value, words: &str) -> Result<Pid> {
+    let has_words = |pid: &Pid| {
+        let command = std::fs::read_to_string(format!("/proc/{pid}/cmdline")).unwrap_or_default();
+        command.replace('\0', " ").contains(words)
+    };
+    let process = cluster.processes(node)?.into_iter().find(has_words);
+    process.with_context(|| format!("{} does not run `{words}`", node["name"]))
 }
 
 mod suite {

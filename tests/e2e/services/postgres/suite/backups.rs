@@ -9,11 +9,12 @@ use mezzo_tests_harness::{
 use nix::sys::signal::{Signal, kill};
 
 use crate::services::postgres::{
-    as_superuser, create, query, query_with, servers, software_and_sizes, start,
+    as_superuser, create, process_of, query, query_with, servers, software_and_sizes, start,
 };
 
 const NUMBERS: &str = "SELECT string_agg(number::text, ' ' ORDER BY number) FROM records";
 const NOW: &str = r#"SELECT to_char(now(), 'YYYY-MM-DD"T"HH24:MI:SS.USZ')"#;
+const START_TIME: &str = "SELECT pg_postmaster_start_time()";
 const TIMELINE: &str = "SELECT left(pg_walfile_name(pg_current_wal_lsn()), 8)";
 const SUBSCRIBE: &str =
     "CREATE SUBSCRIPTION news CONNECTION 'host=elsewhere' PUBLICATION news WITH (connect = false)";
@@ -83,6 +84,8 @@ fn outage_of_the_storage_is_reported_and_its_gap_is_closed() -> Result<()> {
     };
 
     storage.signal(Signal::SIGSTOP)?;
+    restart_during_upload(&cluster)?;
+
     for number in 1..=OVERFLOW_SEGMENTS {
         insert_and_end_segment(&cluster, number)?;
     }
@@ -112,7 +115,7 @@ fn backups_follow_the_storage_and_outlive_a_reused_name() -> Result<()> {
     assert!(refusal.contains("the backups of the service db would fail"), "{refusal}");
 
     // The running server moves to another place, over HTTPS.
-    let start_time = || query(&cluster, "db", "SELECT pg_postmaster_start_time()");
+    let start_time = || query(&cluster, "db", START_TIME);
     let started = start_time()?;
     let first_backup = cluster.endpoint("db", "first_backup")?;
     let command =
@@ -141,10 +144,27 @@ fn backups_follow_the_storage_and_outlive_a_reused_name() -> Result<()> {
 
     // Without the storage, backups fail, but the database still starts.
     retry("the app scheduler", || cluster.mezzo("backup storage rm --force"))?;
-    let started = start_time()?;
+    restart(&cluster)
+}
+
+/// Restarts the only server while its upload to the storage hangs.
+fn restart_during_upload(cluster: &JoinedServiceCluster) -> Result<()> {
+    let [server] = servers(cluster)?;
+    insert_and_end_segment(cluster, 0)?;
+
+    // The pause disables pgBackRest's own timeouts, so a stop that awaits the upload never ends.
+    retry("the upload", || {
+        Ok(kill(process_of(cluster, &server, "pgbackrest archive-push")?, Signal::SIGSTOP)?)
+    })?;
+    restart(cluster)
+}
+
+/// Restarts the only server, and waits until it answers again.
+fn restart(cluster: &JoinedServiceCluster) -> Result<()> {
+    let started = query(cluster, "db", START_TIME)?;
     cluster.mezzo("service node restart db server")?;
     retry("the restart", || {
-        ensure!(start_time()? != started, "the server has not yet stopped");
+        ensure!(query(cluster, "db", START_TIME)? != started, "the server has not yet stopped");
         Ok(())
     })
 }
