@@ -274,7 +274,9 @@ impl<'a> ImageChoice<'a> {
         if name.contains('@') {
             return Rule::Keep;
         }
-        if *source == Source::Marathon {
+        // A gang has no first task, and its tasks must not follow a tag one by one.
+        let is_gang = app.gang().is_some();
+        if *source == Source::Marathon && !is_gang {
             return match (is_new_release, forces_pull) {
                 (false, _) => Rule::Keep,
                 (true, true) => Rule::Unpin,
@@ -291,7 +293,7 @@ impl<'a> ImageChoice<'a> {
             Some(digest) => Rule::Compare(digest.to_owned()),
             None if !is_new_release => Rule::Keep,
             // The tag may have moved since the agents stored the image that now runs.
-            None if is_unpinned && !forces_pull => Rule::Await,
+            None if is_unpinned && !forces_pull && !is_gang => Rule::Await,
             None => Rule::Resolve,
         }
     }
@@ -320,6 +322,12 @@ impl<'a> ImageChoice<'a> {
             (FoundImage::Local | FoundImage::Details(_), _) => _ = app.image_digests.remove(&name),
             (FoundImage::Refused(cause), _) => self.refuse(app, &name, cause),
             (FoundImage::NoAnswer(_), Some(digest)) => self.compare(app, &name, digest, found),
+            (FoundImage::NoAnswer(cause), None) if app.gang().is_some() => {
+                let cause = format!(
+                    "{cause}; the tasks of a gang need one digest before they start, so try again, or write {name}@DIGEST"
+                );
+                self.refuse(app, &name, &cause);
+            }
             (FoundImage::NoAnswer(cause), None) => {
                 self.warnings.push(format!(
                     "could not check the tag {name}, so {} keeps the image of its first instance: {cause}",

@@ -129,10 +129,9 @@ impl Workload {
     }
 
     /// Allows only one task of a release until that task has reported the release's digests.
-    /// A gang cannot start in part.
     fn launch_limit(&self, app: &App) -> u32 {
         let is_newest = app.config_version() == self.app().config_version();
-        if !app.awaits_digest() || !is_newest || app.gang().is_some() {
+        if !app.awaits_digest() || !is_newest {
             return u32::MAX;
         }
         let slots = self.instances.marked(Mark::Current).map(|key| self.instances.slot(key));

@@ -6,11 +6,12 @@ use mezzo_apps_core::{Change, Command, Error, Request, Source};
 use serde_json::{Value, json};
 
 use crate::cluster::ClusterExt;
+use crate::gangs::{TRAIN, cluster, gang};
 use crate::projects::{
     after, database, file, migration, release, releases, roll_back, service, site,
 };
 use crate::registry::push_of;
-use crate::world::{World, by_ann, id};
+use crate::world::{World, by_ann, id, job};
 
 pub fn with_image(mut app: Value, name: &str) -> Value {
     app["container"]["type"] = json!("MESOS");
@@ -163,4 +164,37 @@ fn rebalancing_stops_an_instance_only_for_an_agent_with_the_image() {
         world.run(60.0);
         assert_eq!(world.checker.launches(), launches);
     }
+}
+
+#[test]
+fn all_attempts_of_a_gang_from_v2_run_the_digest_of_its_definition() {
+    for forces_pull in [false, true] {
+        // One agent has an older image under the tag.
+        let mut world = cluster(2);
+        world.put(&[with_image(job(json!({}), "exit"), "trainer")]);
+        world.run(5.0);
+        world.registry.push("trainer");
+
+        let mut definition = with_image(gang(2, 0), "trainer");
+        definition["container"]["docker"]["forcePullImage"] = json!(forces_pull);
+        world.put(&[definition]);
+        world.registry.push("trainer");
+        world.start_run(TRAIN).unwrap();
+        world.run(5.0);
+        assert_eq!(world.tasks(TRAIN, push_of), [1, 1]);
+
+        world.kill(&world.ids(TRAIN)[0], false).unwrap();
+        world.run(5.0);
+        assert_eq!(world.tasks(TRAIN, push_of), [1, 1]);
+    }
+}
+
+#[test]
+fn gang_needs_a_digest_while_the_registry_is_down() {
+    let mut world = cluster(2);
+    world.registry.is_down = true;
+    let error = world.apply(&[with_image(gang(2, 0), "trainer")]).unwrap_err().to_string();
+    assert!(error.contains("write trainer@DIGEST"), "{error}");
+
+    world.apply(&[with_image(gang(2, 0), "trainer@sha256:0")]).unwrap();
 }
