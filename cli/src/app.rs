@@ -53,7 +53,7 @@ use self::defaults::{Defaults, RelativeId};
 use self::deploy::{DeployFlags, ValueFlags, WaitFlags};
 pub(crate) use self::domains::{DomainArguments, domain};
 pub(crate) use self::drain::warn_about_quota_limits;
-use self::flags::{BackupFlags, Draft, NetworkFlags, ServiceFlags, TaskFlags};
+use self::flags::{BackupFlags, Draft, NetworkFlags, ServiceFlags, SpecificFlags, TaskFlags};
 pub(crate) use self::job::{JobArguments, job};
 pub(crate) use self::journal::{EventsArguments, events};
 pub(crate) use self::list::{AppRow, now, readiness};
@@ -252,17 +252,12 @@ struct Definition<F: clap::Args> {
     backup: BackupFlags,
 }
 
-impl<F: clap::Args> Definition<F> {
-    /// Creates or updates the app. `write` enters the specific flags.
-    async fn apply(
-        &mut self,
-        client: &Client,
-        mode: ApplyMode,
-        write: fn(&F, &mut Draft),
-    ) -> Result<(), Failure> {
+impl<F: clap::Args + SpecificFlags> Definition<F> {
+    /// Creates or updates the app.
+    async fn apply(&mut self, client: &Client, mode: ApplyMode) -> Result<(), Failure> {
         let id = self.app.id(client)?;
         if let Some(build) = self.build.build(id.segments().next_back().unwrap_or_default()) {
-            self.build_image(client, Sources::read(build).await?.for_app(&id), mode, write).await?;
+            self.build_image(client, Sources::read(build).await?.for_app(&id), mode).await?;
         } else if let Some(name) = self.task.image()
             && name.starts_with(BuiltImage::SCHEME)
         {
@@ -270,7 +265,7 @@ impl<F: clap::Args> Definition<F> {
             self.task.set_image(image.to_string());
         }
 
-        deploy::apply(client, self.request(client, mode, write).await?, &self.deploy).await
+        deploy::apply(client, self.request(client, mode).await?, &self.deploy).await
     }
 
     /// Makes the image of `sources` the app's image. A dry run builds nothing.
@@ -279,11 +274,10 @@ impl<F: clap::Args> Definition<F> {
         client: &Client,
         sources: Sources,
         mode: ApplyMode,
-        write: fn(&F, &mut Draft),
     ) -> Result<(), Failure> {
         // A trial finds the app's role, and shows a mistake in the flags before a long build.
         self.task.set_image(unbuilt_image(sources.name()));
-        let request = self.request(client, mode, write).await?;
+        let request = self.request(client, mode).await?;
         let trial = Apply { dry_run: true, force: self.deploy.force, ..request };
         let plan = client.submit(&format!("{PREFIX}/apply"), trial).await?;
         let Some(role) = plan.roles.values().next() else {
@@ -300,17 +294,12 @@ impl<F: clap::Args> Definition<F> {
         Ok(())
     }
 
-    async fn request(
-        &self,
-        client: &Client,
-        mode: ApplyMode,
-        write: fn(&F, &mut Draft),
-    ) -> Result<Apply, Failure> {
+    async fn request(&self, client: &Client, mode: ApplyMode) -> Result<Apply, Failure> {
         let definition = if mode == ApplyMode::Update {
-            self.patch(client, write).await?
+            self.patch(client).await?
         } else {
             let defaults = self.task.defaults(&self.app.id(client)?, &client.global)?;
-            let mut draft = self.fill_in(client, defaults, write).await?;
+            let mut draft = self.fill_in(client, defaults).await?;
             Defaults::of(&client.global).fill_in(&mut draft.changes);
 
             // Each change of the sources replaces the tasks, which must not empty a `VOLUME`.
@@ -323,12 +312,12 @@ impl<F: clap::Args> Definition<F> {
     }
 
     /// Returns the merge patch for an app, or a list of patches for the backups of a project.
-    async fn patch(&self, client: &Client, write: fn(&F, &mut Draft)) -> Result<Value, Failure> {
+    async fn patch(&self, client: &Client) -> Result<Value, Failure> {
         let id = self.app.find(client).await?;
         let project = if self.backup.are_given() { client.as_project(&id).await? } else { None };
         let Some(project) = project else {
             let draft = Draft::update(client.status(&id).await?.app);
-            return Ok(self.fill_in(client, draft, write).await?.into_json());
+            return Ok(self.fill_in(client, draft).await?.into_json());
         };
 
         let mut patches = Vec::new();
@@ -338,7 +327,7 @@ impl<F: clap::Args> Definition<F> {
             self.backup.write(&mut draft)?;
             let patch = draft.into_json();
 
-            if self.fill_in(client, Draft::update(app), write).await?.into_json() != patch {
+            if self.fill_in(client, Draft::update(app)).await?.into_json() != patch {
                 return Err(Failure::new(format!(
                     "{id} is a project, which takes only the flags of backups"
                 ))
@@ -354,17 +343,12 @@ impl<F: clap::Args> Definition<F> {
         Ok(patches.into())
     }
 
-    async fn fill_in(
-        &self,
-        client: &Client,
-        mut draft: Draft,
-        write: fn(&F, &mut Draft),
-    ) -> Result<Draft, Failure> {
+    async fn fill_in(&self, client: &Client, mut draft: Draft) -> Result<Draft, Failure> {
         self.task.write(&mut draft)?;
         self.network.write(&mut draft);
         draft.defaults_to_cluster =
             draft.prefers_cluster_network() && client.network(&PathId::root()).await?.enabled;
-        write(&self.specific, &mut draft);
+        self.specific.write(&mut draft)?;
         self.backup.write(&mut draft)?;
         self.network.check_update(&draft)?;
         Ok(draft)
@@ -385,12 +369,8 @@ pub(crate) async fn app(global: &Global, arguments: AppArguments) -> Result<u8, 
     let result = match arguments.command {
         AppCommand::Exec(arguments) => return session::exec(global, arguments).await,
         AppCommand::Run(arguments) => return run::run(client, arguments).await,
-        AppCommand::Create(mut flags) => {
-            flags.apply(client, ApplyMode::Create, ServiceFlags::write).await
-        }
-        AppCommand::Update(mut flags) => {
-            flags.apply(client, ApplyMode::Update, ServiceFlags::write).await
-        }
+        AppCommand::Create(mut flags) => flags.apply(client, ApplyMode::Create).await,
+        AppCommand::Update(mut flags) => flags.apply(client, ApplyMode::Update).await,
         AppCommand::Ls { group } => list::apps(client, &group.find(client).await?).await,
         AppCommand::Scale { app, instances, deploy } => {
             deploy::scale(client, &app.find(client).await?, instances, &deploy).await

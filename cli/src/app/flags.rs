@@ -27,6 +27,13 @@ pub(super) use self::job::JobFlags;
 pub(super) use self::network::NetworkFlags;
 pub(super) use self::service::ServiceFlags;
 pub(super) use self::task::TaskFlags;
+use crate::output::failure::Failure;
+
+/// The flags that only apps or only jobs have.
+pub(super) trait SpecificFlags {
+    /// Enters the flags into a definition. Fails if a flag does not suit that definition.
+    fn write(&self, draft: &mut Draft) -> Result<(), Failure>;
+}
 
 /// Returns a parser that accepts the names in `choices`, and lists them in the help.
 pub(super) fn one_of<T: Copy + Send + Sync>(

@@ -73,9 +73,7 @@ pub(crate) async fn job(global: &Global, arguments: JobArguments) -> Result<(), 
 
     match arguments.command {
         JobCommand::Create(mut flags) => create(client, &mut flags).await,
-        JobCommand::Update(mut flags) => {
-            flags.apply(client, ApplyMode::Update, JobFlags::write).await
-        }
+        JobCommand::Update(mut flags) => flags.apply(client, ApplyMode::Update).await,
         JobCommand::Ls { group } => list::jobs(client, &group.find(client).await?).await,
         JobCommand::Run { job, env, wait } => {
             run(client, &job.find(client).await?, env, &wait).await
@@ -90,7 +88,7 @@ pub(crate) async fn job(global: &Global, arguments: JobArguments) -> Result<(), 
 }
 
 async fn create(client: &Client, flags: &mut Definition<JobFlags>) -> Result<(), Failure> {
-    flags.apply(client, ApplyMode::Create, JobFlags::write).await?;
+    flags.apply(client, ApplyMode::Create).await?;
     if !flags.deploy.waits() {
         return Ok(());
     }

@@ -4,7 +4,7 @@ use clap::Parser as _;
 use mezzo_apps_model::api::ApplyMode;
 use mezzo_apps_model::{App, AppDefinition, Parser, Patch, Settings};
 
-use super::{BackupFlags, Draft, NetworkFlags, ServiceFlags, TaskFlags};
+use super::{BackupFlags, Draft, NetworkFlags, ServiceFlags, SpecificFlags, TaskFlags};
 
 #[derive(clap::Parser)]
 struct Flags {
@@ -34,7 +34,7 @@ pub(super) fn define(old: Option<App>, line: &str) -> Option<App> {
     flags.task.write(&mut draft).ok()?;
     flags.network.write(&mut draft);
     draft.defaults_to_cluster = draft.prefers_cluster_network();
-    flags.service.write(&mut draft);
+    flags.service.write(&mut draft).ok()?;
     flags.backup.write(&mut draft).ok()?;
     flags.network.check_update(&draft).ok()?;
 

@@ -5,8 +5,9 @@ use std::time::Duration;
 use mezzo_apps_model::{GangFields, Job, JobFields, Overlap, ScheduleFields, Seconds};
 use mezzo_sdk::Port;
 
-use super::{Draft, network, one_of, ports};
+use super::{Draft, SpecificFlags, network, one_of, ports};
 use crate::arguments::values::positive_duration;
+use crate::output::failure::Failure;
 use crate::task::run::parse_published_port;
 
 const OVERLAPS: &[(&str, Overlap)] = &[
@@ -70,8 +71,8 @@ pub(crate) struct JobFlags {
     resume: bool,
 }
 
-impl JobFlags {
-    pub(in crate::app) fn write(&self, draft: &mut Draft) {
+impl SpecificFlags for JobFlags {
+    fn write(&self, draft: &mut Draft) -> Result<(), Failure> {
         if self.gang.is_some() {
             network::prefer_cluster(draft);
         } else {
@@ -86,27 +87,96 @@ impl JobFlags {
             parallelism: self.parallelism,
             retries: self.retries,
             timeout: self.timeout.map(Seconds),
-            gang: GangFields { size: self.gang, until_first: self.until_first.then_some(true) },
-            schedule: self.schedule_fields(draft.stored_job()),
+            gang: self.gang_fields(draft.stored_job())?,
+            schedule: self.schedule_fields(draft.stored_job())?,
             run_on_deploy: None,
         };
         if draft.is_new() || job != JobFields::default() {
             draft.changes.mezzo.job = Some(job);
         }
+        Ok(())
+    }
+}
+
+impl JobFlags {
+    fn is_gang(&self, stored: Option<&Job>) -> bool {
+        self.gang.is_some() || stored.is_some_and(|job| job.gang.is_some())
     }
 
-    fn schedule_fields(&self, stored: Option<&Job>) -> ScheduleFields {
-        let is_gang = self.gang.is_some() || stored.is_some_and(|job| job.gang.is_some());
-        let has_schedule =
-            self.schedule.is_some() || stored.is_some_and(|job| job.schedule.is_some());
-        // The rule is a part of the schedule, but the runs of a gang queue without a schedule too.
-        let is_implied = self.overlap == Some(Overlap::Queue) && is_gang && !has_schedule;
+    fn gang_fields(&self, stored: Option<&Job>) -> Result<GangFields, Failure> {
+        if self.until_first && !self.is_gang(stored) {
+            return Err(Failure::new("--until-first needs a gang, but the job is not a gang")
+                .hint("create the job with --gang N, or leave out --until-first"));
+        }
+        Ok(GangFields { size: self.gang, until_first: self.until_first.then_some(true) })
+    }
 
-        ScheduleFields {
+    fn schedule_fields(&self, stored: Option<&Job>) -> Result<ScheduleFields, Failure> {
+        if self.schedule.is_none() && stored.is_none_or(|job| job.schedule.is_none()) {
+            self.check_without_schedule(stored)?;
+            return Ok(ScheduleFields::default());
+        }
+
+        Ok(ScheduleFields {
             cron: self.schedule.clone(),
             time_zone: self.time_zone.clone(),
-            overlap: if is_implied { None } else { self.overlap },
+            overlap: self.overlap,
             suspended: (self.suspend || self.resume).then_some(self.suspend),
+        })
+    }
+
+    fn check_without_schedule(&self, stored: Option<&Job>) -> Result<(), Failure> {
+        // The runs of a gang queue without a schedule too.
+        let is_implied = self.overlap == Some(Overlap::Queue) && self.is_gang(stored);
+        let flags = [
+            ("--overlap", self.overlap.is_some() && !is_implied),
+            ("--time-zone", self.time_zone.is_some()),
+            ("--suspend", self.suspend),
+            ("--resume", self.resume),
+        ];
+
+        let Some((flag, _)) = flags.iter().find(|(_, is_given)| *is_given) else { return Ok(()) };
+        Err(Failure::new(format!("{flag} applies to scheduled runs, but the job has no schedule"))
+            .hint(format!("add --schedule CRON, or leave out {flag}")))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    #[derive(Parser)]
+    struct CommandLine {
+        #[command(flatten)]
+        job: JobFlags,
+    }
+
+    /// Returns the refusal of flags that update a job with these `settings`.
+    fn refusal(settings: &Value, line: &str) -> Option<String> {
+        let flags = CommandLine::parse_from(["job"].into_iter().chain(line.split(' ')));
+        let stored = serde_json::from_value(json!({"mezzo": {"job": settings}})).unwrap();
+        flags.job.write(&mut Draft::update(stored)).err().map(|failure| failure.without_hint())
+    }
+
+    #[test]
+    fn flag_that_needs_a_gang_or_a_schedule_is_refused_by_name() {
+        let gang = json!({"gang": {"size": 2}});
+        let scheduled = json!({"schedule": {"cron": "@daily"}});
+        for (line, suitable) in [
+            ("--until-first", &gang),
+            ("--overlap queue", &gang),
+            ("--overlap replace", &scheduled),
+            ("--time-zone UTC", &scheduled),
+            ("--suspend", &scheduled),
+            ("--resume", &scheduled),
+        ] {
+            let message = refusal(&json!({}), line).unwrap();
+            assert_eq!(message.split(' ').next(), line.split(' ').next(), "{message}");
+            assert_eq!(refusal(suitable, line), None);
         }
+        assert!(refusal(&gang, "--overlap replace").is_some());
     }
 }

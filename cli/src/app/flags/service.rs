@@ -12,9 +12,9 @@ use mezzo_types::parse_seconds;
 
 use super::autoscale::AutoscaleFlags;
 use super::routes::RouteFlags;
-use super::{Draft, network, one_of, ports, whole_seconds};
+use super::{Draft, SpecificFlags, network, one_of, ports, whole_seconds};
 use crate::arguments::values::{positive_duration, positive_megabytes};
-use crate::output::failure::warn;
+use crate::output::failure::{Failure, warn};
 use crate::task::run::{HealthArguments, parse_published_port};
 
 const PROMOTIONS: &[(&str, Promote)] = &[("manual", Promote::Manual), ("auto", Promote::Auto)];
@@ -129,8 +129,8 @@ enum InstancesFlag {
     Every,
 }
 
-impl ServiceFlags {
-    pub(in crate::app) fn write(&self, draft: &mut Draft) {
+impl SpecificFlags for ServiceFlags {
+    fn write(&self, draft: &mut Draft) -> Result<(), Failure> {
         self.write_lifecycle(&mut draft.changes);
         self.autoscale.write(draft);
         self.routes.write(draft);
@@ -148,8 +148,11 @@ impl ServiceFlags {
 
         // These flags override the strategy that fixed host ports imply.
         self.updates.write(&mut draft.changes);
+        Ok(())
     }
+}
 
+impl ServiceFlags {
     fn write_lifecycle(&self, changes: &mut AppDefinition) {
         match self.instances {
             Some(InstancesFlag::Count(count)) => changes.instances = Some(count),
