@@ -48,8 +48,9 @@ fn gang_starts_whole_and_its_runs_queue_with_their_own_variables() -> Result<()>
         ann.run("app rm blocker")?;
         ann.run("job run pair --wait")?;
         for (run, greeting) in [(1, "hello"), (2, "welcome"), (3, "hello")] {
-            check_contains(&ann.run(&format!("job logs pair --run {run}"))?, greeting)?;
+            let logs = ann.run(&format!("job logs pair --run {run}"))?;
+            check_contains(&logs, &format!("/shop/pair.0 | {greeting}"))?;
         }
-        Ok(())
+        check_contains(&ann.run("logs /shop/pair.0")?, "hello")
     })
 }

@@ -3,7 +3,7 @@
 use hyper::StatusCode;
 use mezzo_apps_model::api::{AppStatus, PREFIX, Run, RunState};
 use mezzo_apps_model::project::Project;
-use mezzo_apps_model::{PathId, RUN_LABEL, Timestamp};
+use mezzo_apps_model::{PathId, RANK_LABEL, RUN_LABEL, Timestamp};
 use mezzo_sdk::is_terminal;
 use mezzo_sdk::v1::{FrameworkId, Task, TaskState};
 use serde::Deserialize;
@@ -180,17 +180,26 @@ async fn end_of_runs(client: &Client, id: &PathId, number: Option<u64>) -> Resul
 fn is_of_run(task: &Task, run: &Run) -> bool {
     let start_ms = task.statuses.first().map_or(i64::MAX, |it| (it.timestamp() * 1e3) as i64);
     let end_ms = run.ended_at.map_or(i64::MAX, Timestamp::unix_ms);
-    let mut labels = task.labels.iter().flat_map(|labels| &labels.labels);
 
-    match labels.rfind(|label| label.key == RUN_LABEL) {
+    match label(task, RUN_LABEL) {
         // An earlier job with the same name has used the same numbers.
-        Some(label) => {
-            label.value() == run.number.to_string()
-                && start_ms >= run.started_at.unix_ms() - CLOCK_SKEW_MS
+        Some(number) => {
+            number == run.number.to_string() && start_ms >= run.started_at.unix_ms() - CLOCK_SKEW_MS
         }
         // Tasks of 0.2 have no label, and an agent's stored history may lack the labels.
         None => (run.started_at.unix_ms()..=end_ms).contains(&start_ms),
     }
+}
+
+/// Returns the rank of a gang's task.
+pub(super) fn rank_of(task: &Task) -> Option<u32> {
+    label(task, RANK_LABEL)?.parse().ok()
+}
+
+/// Returns a label of the scheduler, which follows any label of the user with the same key.
+fn label<'a>(task: &'a Task, key: &str) -> Option<&'a str> {
+    let labels = &task.labels.as_ref()?.labels;
+    Some(labels.iter().rfind(|label| label.key == key)?.value())
 }
 
 /// A release also knows the task of an app that its return has removed.
@@ -230,9 +239,18 @@ fn latest_tasks<'a>(status: &AppStatus, known: &'a [Task]) -> Vec<&'a Task> {
     tasks
 }
 
+/// Returns the name before each line of a task's output: `/shop/train.2` for a rank of a gang, or
+/// else the [`short_task_id`]. Commands such as `mezzo logs` accept both forms.
+pub(crate) fn log_name(task: &Task) -> String {
+    match app_of(task).zip(rank_of(task)) {
+        Some((job, rank)) => format!("{job}.{rank}"),
+        None => short_task_id(&task.task_id.value).to_owned(),
+    }
+}
+
 /// Returns the beginning of a task id, which commands such as `mezzo logs` accept:
 /// `web.instance-1f0c3a9e`. The tasks of a pod differ only at the end, so their ids stay whole.
-pub(crate) fn short_task_id(id: &str) -> &str {
+pub(super) fn short_task_id(id: &str) -> &str {
     id.rfind(SEPARATOR)
         .filter(|&start| {
             id[start + SEPARATOR.len()..]

@@ -16,7 +16,7 @@ use tokio::time::timeout;
 
 use super::client::{Client, SchedulerFlag};
 use super::defaults::Defaults;
-use super::logs::TaskChoice;
+use super::logs::{TaskChoice, rank_of};
 use crate::arguments::Global;
 use crate::client::find::{self, last_status_time};
 use crate::output::failure::{Failure, note};
@@ -141,7 +141,13 @@ impl<'a> AppTasks<'a> {
         if self.tasks.is_empty() {
             return Err(not_running(&self.id));
         }
-        if self.index.is_some() {
+
+        // The scheduler forgets the ranks of an ended attempt, but their tasks have labels.
+        let index = self.index;
+        let is_named_rank = |task: &&Task| index.is_some() && rank_of(task) == index;
+        if self.tasks.iter().any(is_named_rank) {
+            self.tasks.retain(is_named_rank);
+        } else if index.is_some() {
             self.keep_one_instance().await?;
         }
         Ok(if includes_ended { self.tasks } else { self.current() })

@@ -11,7 +11,7 @@ use mezzo_sdk::{Agent, Master, OperatorError, is_terminal};
 
 use super::connections::{CallError, Connections};
 use super::{LogOptions, files};
-use crate::app::{app_of, short_task_id};
+use crate::app::{app_of, log_name};
 use crate::client::find;
 use crate::output::failure::{Failure, note, warn};
 use crate::platform;
@@ -23,7 +23,8 @@ use crate::task::run::{failure_message, failure_with_remedy};
 pub(super) struct TaskLog<'a> {
     task: Task,
     options: &'a LogOptions,
-    has_prefix: bool,
+    /// The name before each line, if the output is mixed with that of other tasks.
+    name: Option<String>,
     /// The request for the next page.
     request: LogRequest,
     chunks: VecDeque<LogChunk>,
@@ -52,9 +53,9 @@ impl<'a> TaskLog<'a> {
             ..LogRequest::default()
         };
         TaskLog {
+            name: has_prefix.then(|| log_name(&task)),
             task,
             options,
-            has_prefix,
             request,
             chunks: VecDeque::new(),
             newest: None,
@@ -149,14 +150,14 @@ impl<'a> TaskLog<'a> {
             None if self.is_followed() || self.newest.is_none() => self.follow(master).await,
             None => Ok(()),
             Some(CallError::Unsupported) => self.print_without_times(master).await,
-            Some(CallError::Unreachable) if self.has_prefix && self.is_followed() => {
+            Some(CallError::Unreachable) if self.name.is_some() && self.is_followed() => {
                 if self.options.tail.is_some() {
                     self.request.since_unix_ms = (now_seconds() * 1e3) as u64;
                 }
                 self.follow(master).await
             }
             // The warning about the agent stands for all of its tasks.
-            Some(CallError::Unreachable) if self.has_prefix => Err(Failure::new("")),
+            Some(CallError::Unreachable) if self.name.is_some() => Err(Failure::new("")),
             Some(CallError::Unreachable) => {
                 Err(Failure::new(format!("could not reach the agent of task {id}"))
                     .hint("`mezzo agents` shows the agent's state"))
@@ -165,13 +166,13 @@ impl<'a> TaskLog<'a> {
             Some(CallError::Refused(_)) if !has_run && self.is_followed() => {
                 self.follow(master).await
             }
-            Some(CallError::Refused(error)) if self.has_prefix && error.is_not_found() => {
+            Some(CallError::Refused(error)) if self.name.is_some() && error.is_not_found() => {
                 if has_run {
                     warn(&format!("the output of task {id} has been deleted"));
                 }
                 Ok(())
             }
-            Some(CallError::Refused(_)) if self.has_prefix && !has_run && !has_ended => Ok(()),
+            Some(CallError::Refused(_)) if self.name.is_some() && !has_run && !has_ended => Ok(()),
             Some(CallError::Refused(error)) => Err(error.into()),
         };
 
@@ -280,7 +281,7 @@ impl<'a> TaskLog<'a> {
     }
 
     fn name(&self) -> Option<&str> {
-        self.has_prefix.then(|| short_task_id(&self.task.task_id.value))
+        self.name.as_deref()
     }
 
     fn accept(&mut self, page: LogPage) {

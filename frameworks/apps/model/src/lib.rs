@@ -123,7 +123,7 @@ pub use spare::NoSpares;
 pub use strategy::{
     KillSelection, Residency, TaskLostBehavior, UnreachableStrategy, UpgradeStrategy,
 };
-pub use task::{Launch, RUN_LABEL};
+pub use task::{Launch, RANK_LABEL, RUN_LABEL};
 pub use time::{Seconds, Timestamp, TimestampError};
 pub use transfer::{Direction, Transfer};
 pub use validation::{FILES_BYTES_MAX, FILES_MAX};

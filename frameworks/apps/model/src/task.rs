@@ -19,6 +19,8 @@ use crate::{App, GangLaunch, Labels, Port};
 
 /// Key of the label with which the task of a job names its run.
 pub const RUN_LABEL: &str = "mezzo.run";
+/// Key of the label with which the task of a gang names its rank.
+pub const RANK_LABEL: &str = "mezzo.rank";
 
 /// Default grace period of an app with a `preStop` command, as in Kubernetes. The agent's default
 /// is only 3 seconds.
@@ -92,8 +94,10 @@ impl App {
             ..v1::TaskInfo::default()
         };
 
-        if let Some(run) = launch.run {
-            let label = v1::Label { key: RUN_LABEL.to_owned(), value: Some(run.to_string()) };
+        let run = launch.run.map(|run| (RUN_LABEL, run.to_string()));
+        let rank = launch.gang.as_ref().map(|_| (RANK_LABEL, launch.index.to_string()));
+        for (key, value) in run.into_iter().chain(rank) {
+            let label = v1::Label { key: key.to_owned(), value: Some(value) };
             task.labels.get_or_insert_default().labels.push(label);
         }
         files::add(self, &mut task.container);
