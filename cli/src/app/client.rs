@@ -5,7 +5,7 @@ use mezzo_access::SchedulerKind;
 use mezzo_apps_model::api::{AppStatus, NetworkStatus, PREFIX, Plan};
 use mezzo_apps_model::project::Project;
 use mezzo_apps_model::{Detail, PathId};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::arguments::Global;
@@ -35,6 +35,17 @@ impl SchedulerFlag {
     }
 }
 
+/// A part of the answer to `/v2/info`.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct SchedulerInfo {
+    /// `None` until the scheduler has registered.
+    pub(super) framework_id: Option<String>,
+    /// The release, such as `mezzo-0.2.0`.
+    #[serde(default)]
+    buildref: String,
+}
+
 impl Client {
     pub(super) async fn for_apps(global: &Global, flag: SchedulerFlag) -> Result<Client, Failure> {
         Client::new(global, SchedulerKind::APPS, flag.scheduler).await
@@ -57,6 +68,21 @@ impl Client {
                 .to_owned();
         }
         answer
+    }
+
+    pub(super) async fn info(&self) -> Result<SchedulerInfo, RequestError> {
+        self.get("/v2/info").await
+    }
+
+    /// Fails if the scheduler is of Mezzo 0.2, which would act as if `flag` were missing.
+    pub(super) async fn check_supports(&self, flag: &str) -> Result<(), Failure> {
+        if !self.info().await?.buildref.starts_with("mezzo-0.2.") {
+            return Ok(());
+        }
+        Err(Failure::new(format!(
+            "the app scheduler is older than Mezzo 0.3, and would ignore {flag}; nothing was changed"
+        ))
+        .hint("upgrade all masters"))
     }
 
     pub(super) async fn status(&self, id: &PathId) -> Result<AppStatus, RequestError> {

@@ -110,23 +110,22 @@ async fn run(
     env: Vec<(String, String)>,
     wait: &WaitFlags,
 ) -> Result<(), Failure> {
+    if !env.is_empty() {
+        client.check_supports("--env").await?;
+    }
+
     let request = StartRun { env: env.into_iter().collect() };
     let path = format!("{PREFIX}/runs{id}");
     let run: Run = client.call(Method::POST, &path, Some(json!(request))).await?;
 
     show::print(client, &run, &format!("{id}: start run {}\n", run.number))?;
-    if run.variables.len() < request.env.len() {
-        return Err(Failure::new(
-            "the app scheduler is older than Mezzo 0.3, and has ignored --env",
-        )
-        .hint(format!("stop the run with `mezzo job stop {id}`, and upgrade all masters")));
-    }
     wait.run(progress::run(client, id, run.number)).await
 }
 
 async fn stop(client: &Client, id: &PathId, run: Option<u64>) -> Result<(), Failure> {
     let (query, message) = match run {
         Some(number) => {
+            client.check_supports("--run").await?;
             (format!("?run={number}"), format!("run {number} of {id} is being stopped"))
         }
         None => (String::new(), format!("the active runs of {id} are being stopped")),

@@ -6,7 +6,6 @@ use mezzo_apps_model::project::Project;
 use mezzo_apps_model::{PathId, RANK_LABEL, RUN_LABEL, Timestamp};
 use mezzo_sdk::is_terminal;
 use mezzo_sdk::v1::{FrameworkId, Task, TaskState};
-use serde::Deserialize;
 
 use super::client::{Client, RequestError};
 use super::progress;
@@ -18,14 +17,6 @@ use crate::task::lookup::container_name;
 
 /// Number of characters of the UUID in a short task id.
 const UUID_CHARS: usize = 8;
-
-/// A part of the answer to `/v2/info`.
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct SchedulerInfo {
-    /// `None` until the scheduler has registered.
-    framework_id: Option<String>,
-}
 
 /// Time by which an agent's clock may lag behind the scheduler's.
 const CLOCK_SKEW_MS: i64 = 5000;
@@ -145,8 +136,7 @@ pub(super) async fn tasks_of(client: &Client, id: &PathId) -> Result<Vec<Task>, 
 }
 
 pub(super) async fn framework_id(client: &Client) -> Result<FrameworkId, Failure> {
-    let info: SchedulerInfo = client.get("/v2/info").await?;
-    Ok(FrameworkId { value: info.framework_id.unwrap_or_default() })
+    Ok(FrameworkId { value: client.info().await?.framework_id.unwrap_or_default() })
 }
 
 /// Returns the app that a task's id names.

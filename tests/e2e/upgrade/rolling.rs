@@ -14,6 +14,7 @@ use crate::shop::machines::Machines;
 fn upgrade_restarts_no_task_and_fails_no_request() -> Result<()> {
     Fixture::with_workloads(|fixture| {
         fixture.deploy(begin_updates)?;
+        check_new_flags_are_refused(fixture)?;
         upgrade_masters(fixture)?;
         fixture.machines.laptop.set_program(&Release::Current.program()?);
         wait_for_release_warning(fixture, true)?;
@@ -44,6 +45,19 @@ fn begin_updates(Machines { laptop, .. }: &Machines) -> Result<()> {
 fn finish_updates(Machines { laptop, .. }: &Machines) -> Result<()> {
     run(laptop, "app promote canary --wait")?;
     run(laptop, "app rollback slow --wait").map(drop)
+}
+
+/// The previous scheduler would stop all runs, or start a run without its variables.
+fn check_new_flags_are_refused(fixture: &mut Fixture) -> Result<()> {
+    let laptop = &mut fixture.machines.laptop;
+    laptop.set_program(&Release::Current.program()?);
+    for [command, flag] in [["stop", "--run=2"], ["run", "--env=A=1"]] {
+        let error = laptop.error_of(&["job", command, "batch", flag])?;
+        ensure!(error.contains("older than Mezzo 0.3"), "{error}");
+    }
+
+    laptop.set_program(&Release::Previous.program()?);
+    Ok(())
 }
 
 fn upgrade_masters(fixture: &mut Fixture) -> Result<()> {
