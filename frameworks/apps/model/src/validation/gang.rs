@@ -24,7 +24,8 @@ pub(super) fn validate(app: &App, errors: &mut Invalid) {
     errors.require(
         app.joins_cluster(),
         "/networks",
-        "must include the network 'cluster', on which the tasks of a gang find each other",
+        "must include the network 'cluster', on which the tasks of a gang find each other; leave \
+         out --network or this field, and publish the ports that other clients need",
     );
     errors.require(
         app.unreachable_strategy != UnreachableStrategy::Disabled,
@@ -35,11 +36,20 @@ pub(super) fn validate(app: &App, errors: &mut Invalid) {
 
     // A COMMIT cannot create or enlarge the reservations of a project.
     errors.require(
-        !app.has_mounts() && app.mezzo.image_volumes.is_none(),
+        !app.has_mounts(),
         "/mezzo/volumes",
-        "are not supported for a gang; keep checkpoints in an object store or on a shared \
-         external volume",
+        "are not supported for a gang, because each volume lies on one machine; keep checkpoints \
+         in an object store, on a path that all agents share, or on a shared external volume",
     );
-    errors.require(!app.is_pod(), "/containers", "are not supported for a gang");
-    errors.require(app.custom_executor().is_none(), "/executor", "is not supported for a gang");
+    errors.require(
+        app.mezzo.image_volumes.is_none(),
+        "/mezzo/imageVolumes",
+        "is not supported for a gang, whose VOLUMEs are always temporary; leave out --temporary \
+         or this field",
+    );
+
+    let rule = "are not supported for a gang; describe one container with 'container'";
+    errors.require(!app.is_pod(), "/containers", rule);
+    let rule = "is not supported for a gang; leave it out, and start the program with 'cmd'";
+    errors.require(app.custom_executor().is_none(), "/executor", rule);
 }

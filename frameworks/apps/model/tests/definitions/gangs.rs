@@ -71,6 +71,18 @@ fn rejects_settings_that_a_gang_cannot_follow() {
 }
 
 #[test]
+fn refusals_of_networks_and_volumes_name_the_remedy() {
+    for (fields, remedy) in [
+        (json!({"networks": [{"mode": "host"}]}), "leave out --network"),
+        (json!({"mezzo": {"volumes": [{"name": "data", "path": "data"}]}}), "object store"),
+        (json!({"mezzo": {"imageVolumes": {}}}), "leave out --temporary"),
+    ] {
+        let refusal = define(&gang(fields, &json!({})), &Value::Null).unwrap_err().to_string();
+        assert!(refusal.contains(remedy), "{refusal}");
+    }
+}
+
+#[test]
 fn task_gets_the_options_of_torchrun_unless_the_job_sets_them() {
     let app = create(json!({"gpus": 8, "env": {"PET_MASTER_PORT": "1234"}}), &json!({}));
     let hosts = ["a", "b", "c", "d"].map(str::to_owned).to_vec();
