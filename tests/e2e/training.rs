@@ -54,3 +54,14 @@ fn gang_starts_whole_and_its_runs_queue_with_their_own_variables() -> Result<()>
         check_contains(&ann.run("logs /shop/pair.0")?, "hello")
     })
 }
+
+#[test]
+fn commit_that_the_master_refuses_fails_the_run_with_the_reason() -> Result<()> {
+    Testbed::start(1, &[], |bed| {
+        let administrator = &bed.cluster.first;
+        let create = ["job", "create", "pair", "--gang=2", "--user=root", "--wait", "--", "true"];
+        let error = administrator.error_of(&create)?;
+        check_contains(&error, "run 1")?;
+        check_contains(&error, "does not run tasks as root")
+    })
+}

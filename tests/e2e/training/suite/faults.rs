@@ -1,4 +1,4 @@
-//! A gang of two ranks loses a machine or its scheduler, or is refused by the master.
+//! A gang of two ranks loses a machine or its scheduler.
 
 use std::fs;
 
@@ -7,7 +7,7 @@ use mezzo_tests_harness::{Machine, eventually};
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
-use crate::training::testbed::{MOST_OF_AN_AGENT, Testbed, check_contains};
+use crate::training::testbed::{MOST_OF_AN_AGENT, Testbed};
 
 #[test]
 fn drain_moves_the_whole_gang_without_a_retry() -> Result<()> {
@@ -30,17 +30,6 @@ fn rank_on_a_disconnected_machine_counts_as_ended_and_is_killed_on_its_return() 
 
         bed.agent_of(&first[1])?.reconnect()?;
         wait_until_only_these_run(bed, &second)
-    })
-}
-
-#[test]
-fn commit_that_the_master_refuses_fails_the_run_with_the_reason() -> Result<()> {
-    Testbed::start(1, &[], |bed| {
-        let administrator = &bed.cluster.first;
-        let create = ["job", "create", "pair", "--gang=2", "--user=root", "--wait", "--", "true"];
-        let error = administrator.error_of(&create)?;
-        check_contains(&error, "run 1")?;
-        check_contains(&error, "does not run tasks as root")
     })
 }
 
