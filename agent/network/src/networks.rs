@@ -13,7 +13,7 @@ use mezzo_store::Store;
 use parking_lot::Mutex;
 use socket2::Socket;
 use tokio::sync::watch;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 use tracing::Instrument;
 
@@ -35,8 +35,7 @@ const DEL_RETRIES: u32 = 12;
 
 /// Minimum time between two lookups of a container's peers, whose addresses arrive in bursts.
 const PEERS_PAUSE_MIN: Duration = Duration::from_millis(10);
-/// Maximum time between those lookups. No event tells of a peer that ends without an address, or of
-/// the addresses of a role that no filter allows.
+/// Maximum time between those lookups.
 const PEERS_PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// The network namespaces of one agent. Dropping the last clone stops the [`Services`], but not the
@@ -139,6 +138,7 @@ impl Networks {
     pub async fn wait_for_peers(&self, attachment: &Attachment, role: &str, name: &str) {
         let Shared { cluster, services, .. } = &*self.0;
         let mut role_updates = cluster.role_updates.subscribe();
+        let start = Instant::now();
 
         loop {
             // A name without the own address may still list the predecessors.
@@ -150,7 +150,7 @@ impl Networks {
             }
 
             sleep(PEERS_PAUSE_MIN).await;
-            timeout(PEERS_PAUSE_MAX, role_updates.changed()).await.ok();
+            timeout(peers_pause(start.elapsed()), role_updates.changed()).await.ok();
         }
     }
 
@@ -362,6 +362,13 @@ impl Shared {
     }
 }
 
+/// Returns the time until the next lookup of peers, if no event comes first. No event tells of a
+/// peer that ends without an address, or of the addresses of a role that no filter allows. Those
+/// cases lengthen a wait by only a quarter.
+fn peers_pause(waited: Duration) -> Duration {
+    (waited / 4).min(PEERS_PAUSE_MAX)
+}
+
 async fn create_namespace(pin: Option<PathBuf>) -> Result<Namespace, NetworkError> {
     unblock(move || {
         let namespace = Namespace::create().map_err(failed_to("create a network namespace"))?;
@@ -391,5 +398,20 @@ async fn retry_delete(shared: Weak<Shared>, id: String, mut endpoints: Vec<cni::
     }
     if let Some(shared) = shared.upgrade() {
         log_failure(shared.records.delete(&id));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lookups_without_events_find_early_peers_soon_and_become_rare() {
+        let next = |waited: &Duration| Some(*waited + PEERS_PAUSE_MIN + peers_pause(*waited));
+        let lookups = std::iter::successors(Some(Duration::ZERO), next);
+
+        let found = lookups.clone().find(|time| time.as_millis() >= 100).unwrap();
+        assert!(found.as_millis() <= 135, "{found:?}");
+        assert!(lookups.take_while(|time| time.as_secs() < 60).count() < 80);
     }
 }
