@@ -25,11 +25,16 @@ primary_except() {
   return 1
 }
 
-# Succeeds if this replica follows the primary, and a failover would find a successor. $1 is the
-# status from Patroni's API.
+# Succeeds if this server accepts writes and holds the leader's lease.
+is_ready_primary() {
+  https "$SELF_API/primary" --max-time 3 &>/dev/null
+}
+
+# Succeeds if this replica follows the primary, and a failover would find a successor.
 is_ready_replica() {
-  local cluster
-  [[ $1 == *'"replication_state": "streaming"'* ]] || return
+  local status cluster
+  status=$(https "$SELF_API/patroni" --max-time 3 2>/dev/null) || return
+  [[ $status == *'"replication_state": "streaming"'* ]] || return
   [[ $SYNCHRONOUS != false ]] || return 0
 
   # A promotion clears the synchronous replica in etcd, and the status notices that only in
@@ -37,7 +42,7 @@ is_ready_replica() {
   if cluster=$(https "$SELF_API/cluster" --max-time 3); then
     [[ $cluster == *'"role": "sync_standby"'* ]]
   else
-    [[ $1 == *'"sync_standby": true'* ]]
+    [[ $status == *'"sync_standby": true'* ]]
   fi
 }
 

@@ -85,18 +85,29 @@ run_alone() {
 }
 
 is_serving() {
-  local status
   if ! uses_patroni; then
     pg_isready --quiet --timeout=3 && exit_as_leader
-    exit 1
+  elif [[ -e $PGDATA/standby.signal ]]; then
+    passes_recently is_ready_replica && exit 0
+  else
+    passes_recently is_ready_primary && admits_app && exit_as_leader
   fi
+  exit 1
+}
 
-  # Patroni answers with 200 only if the server accepts writes and holds the leader's lease.
-  if status=$(https "$SELF_API/primary" --max-time 3 2>/dev/null); then
-    admits_app && exit_as_leader
-    exit 1
-  fi
-  is_ready_replica "$status"
+# Runs the function $1, but only every 5 s once it has passed for 10 s. Checks run each second, so
+# that clients soon find a new primary, and each request to Patroni takes about 15 ms of CPU time.
+passes_recently() {
+  local record=/dev/shm/passes now check= first=0 last=0
+  IFS=. read -r now _ </proc/uptime
+  [[ ! -s $record ]] || read -r check first last <"$record"
+
+  # The passes count anew after a change of the role, and after a pause of the machine.
+  [[ $check == "$1" ]] && ((now - last < 10)) || first=$now
+  ((last - first >= 10 && now - last < 5)) && return
+
+  : >"$record"
+  "$1" && echo "$1 $first $now" >"$record"
 }
 
 # Ends the check of the primary. The code 11 starts a backup, which closes a gap, or fails and is
