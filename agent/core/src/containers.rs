@@ -1,6 +1,6 @@
 //! Containers: launching them, and routing their events to the task or executor that owns them.
 
-mod images;
+mod launch_waits;
 mod orphans;
 mod table;
 

@@ -24,8 +24,8 @@ use crate::project_volumes::PROJECT_VOLUMES_MAX;
 use crate::queue::Need;
 use crate::{Goal, Instance, InstanceId, OfferStatistics, ProjectVolume, Task, calls, tenant};
 
-/// The launches of one definition on one set of offers.
-pub(super) struct Attempt<'a> {
+/// The values that all launches of one definition on one set of offers share.
+pub(super) struct Template<'a> {
     pub app: &'a Arc<App>,
     pub demand: Demand,
     network: NetworkMode,
@@ -37,10 +37,10 @@ pub(super) struct Attempt<'a> {
     gang: Option<GangLaunch>,
 }
 
-impl Attempt<'_> {
-    pub fn new(app: &Arc<App>, enforce_role: bool) -> Attempt<'_> {
+impl Template<'_> {
+    pub fn new(app: &Arc<App>, enforce_role: bool) -> Template<'_> {
         let patterns = Placement::new(app.pattern_constraints());
-        Attempt {
+        Template {
             app,
             demand: app.demand(),
             network: app.task_network(),
@@ -179,14 +179,14 @@ impl Workload {
     ) {
         let app = &need.app;
         let is_per_agent = self.kind() == Kind::PerAgent;
-        let mut attempt = Attempt::new(app, enforce_role);
+        let mut template = Template::new(app, enforce_role);
         if self.seeks_move() {
-            self.start_move(&mut attempt, offers, cx);
+            self.start_move(&mut template, offers, cx);
             return;
         }
         if app.gang().is_some() {
             if need.count > 0 && cx.has_room_for_launch(&app.role) {
-                self.launch_gang(attempt, offers, statistics, cx);
+                self.launch_gang(template, offers, statistics, cx);
             }
             self.give_up_lost(cx);
             return;
@@ -194,7 +194,7 @@ impl Workload {
 
         if is_per_agent {
             let idle = self.due_instances();
-            attempt.idle_by_agent =
+            template.idle_by_agent =
                 idle.map(|idle| (idle.agent.id.clone(), idle.id.clone())).collect();
         }
 
@@ -229,7 +229,7 @@ impl Workload {
             let agent = offer.agent().clone();
             let is_covered = is_per_agent
                 && (self.instances.occupancy().instances_on(&agent.id) > 0 || !takes_new_agents)
-                && !attempt.idle_by_agent.contains_key(&agent.id);
+                && !template.idle_by_agent.contains_key(&agent.id);
             let is_away = app.has_mounts() && self.slot_at_home(app, &agent.id, cx).is_none();
             if is_covered
                 || is_away
@@ -242,7 +242,7 @@ impl Workload {
 
             // Ranks only grow, so it is enough to correct a rank when it reaches the front.
             if rank(self, offer, cx) <= queued {
-                if let Err(mismatches) = self.launch_one(&mut attempt, offer, cx) {
+                if let Err(mismatches) = self.launch_one(&mut template, offer, cx) {
                     is_constrained |= matches!(mismatches[..], [Mismatch::Constraint { .. }, ..]);
                     statistics.record_unused(cx.time(), offer.message(), &agent, mismatches);
                     continue;
@@ -286,7 +286,7 @@ impl Workload {
     /// Launches all ranks of a gang's next attempt, or none.
     fn launch_gang(
         &mut self,
-        mut template: Attempt,
+        mut template: Template,
         offers: &mut [Offer],
         statistics: &mut OfferStatistics,
         cx: &mut Context,
@@ -336,7 +336,7 @@ impl Workload {
     /// Returns the offers that a COMMIT may use, and whose agents may run a rank.
     fn gang_candidates(
         &self,
-        attempt: &Attempt,
+        template: &Template,
         offers: &[Offer],
         statistics: &mut OfferStatistics,
         cx: &Context,
@@ -344,7 +344,7 @@ impl Workload {
         let mut candidates = Vec::new();
         for (position, offer) in offers.iter().enumerate().filter(|(_, offer)| offer.is_unused()) {
             let agent = offer.agent();
-            if let Err(mismatches) = self.check_rank(attempt, offer, cx) {
+            if let Err(mismatches) = self.check_rank(template, offer, cx) {
                 statistics.record_unused(cx.time(), offer.message(), agent, mismatches);
                 continue;
             }
@@ -359,52 +359,52 @@ impl Workload {
     /// Checks that the first rank of a gang may start on the offer's agent, given room.
     pub(super) fn check_rank(
         &self,
-        attempt: &Attempt,
+        template: &Template,
         offer: &Offer,
         cx: &Context,
     ) -> Result<(), Vec<Mismatch>> {
-        match check_external_volumes(attempt.app, offer, cx) {
+        match check_external_volumes(template.app, offer, cx) {
             Some(mismatch) => Err(vec![mismatch]),
-            None => self.check_agent(attempt, offer, cx),
+            None => self.check_agent(template, offer, cx),
         }
     }
 
     pub(super) fn launch_one(
         &mut self,
-        attempt: &mut Attempt,
+        template: &mut Template,
         offer: &mut Offer,
         cx: &mut Context,
     ) -> Result<(), Vec<Mismatch>> {
-        if let Some(mismatch) = check_external_volumes(attempt.app, offer, cx) {
+        if let Some(mismatch) = check_external_volumes(template.app, offer, cx) {
             return Err(vec![mismatch]);
         }
-        if let Some(mismatch) = cx.images.view().check_agent(attempt.app, offer.agent()) {
+        if let Some(mismatch) = cx.images.view().check_agent(template.app, offer.agent()) {
             return Err(vec![mismatch]);
         }
 
-        if attempt.app.has_mounts() {
-            self.launch_at_home(attempt, offer, cx)?;
-        } else if let Some(outcome) = self.relaunch_any(attempt, offer, cx) {
+        if template.app.has_mounts() {
+            self.launch_at_home(template, offer, cx)?;
+        } else if let Some(outcome) = self.relaunch_any(template, offer, cx) {
             outcome?;
         } else {
-            self.check_agent(attempt, offer, cx)?;
+            self.check_agent(template, offer, cx)?;
             let agent = offer.agent().id.clone();
             // Choosing the slot of a job uses the slot up, so that must wait until the offer fits.
             let index = if self.kind() == Kind::Job {
                 0
             } else {
-                self.next_slot(attempt.app, &agent, cx).1
+                self.next_slot(template.app, &agent, cx).1
             };
             let uuid = cx.last_restore.mark(cx.ids.next_uuid());
             let new_id = InstanceId::new(self.id().clone(), uuid, index);
-            let allocation = offer.take(&attempt.demand, &new_id, cx)?;
+            let allocation = offer.take(&template.demand, &new_id, cx)?;
 
-            let key = self.next_slot(attempt.app, &agent, cx);
+            let key = self.next_slot(template.app, &agent, cx);
             let id = self.idle_instance(key).map_or(new_id, |idle| idle.id.clone());
-            self.start_task(attempt, (id, key), allocation, offer, cx);
+            self.start_task(template, (id, key), allocation, offer, cx);
         }
 
-        attempt.idle_by_agent.remove(&offer.agent().id);
+        template.idle_by_agent.remove(&offer.agent().id);
         Ok(())
     }
 
@@ -412,11 +412,11 @@ impl Workload {
     /// agent, so neither its constraints nor the agent's problems apply.
     fn launch_at_home(
         &mut self,
-        attempt: &Attempt,
+        template: &Template,
         offer: &mut Offer,
         cx: &mut Context,
     ) -> Result<(), Vec<Mismatch>> {
-        let app = attempt.app;
+        let app = template.app;
         let Some(key @ (_, index)) = self.slot_at_home(app, &offer.agent().id, cx) else {
             return Err(vec![Mismatch::Reservation]);
         };
@@ -430,7 +430,7 @@ impl Workload {
             return Err(mismatches);
         }
 
-        let allocation = offer.take_from_room(app, &attempt.demand, cx)?;
+        let allocation = offer.take_from_room(app, &template.demand, cx)?;
         if let Some(job) = &self.instances.target().app.mezzo.job
             && self.record.runs.next_slot(job) == Some(key)
         {
@@ -443,7 +443,7 @@ impl Workload {
                 InstanceId::new(app.id.clone(), cx.last_restore.mark(cx.ids.next_uuid()), index)
             }
         };
-        self.start_task(attempt, (id, key), allocation, offer, cx);
+        self.start_task(template, (id, key), allocation, offer, cx);
         Ok(())
     }
 
@@ -489,7 +489,7 @@ impl Workload {
     /// Launches one of the waiting instances that are bound to the offer's agent, if there are any.
     fn relaunch_any(
         &mut self,
-        attempt: &Attempt,
+        template: &Template,
         offer: &mut Offer,
         cx: &mut Context,
     ) -> Option<Result<(), Vec<Mismatch>>> {
@@ -500,7 +500,7 @@ impl Workload {
             .owners()
             .iter()
             .filter(is_resident)
-            .chain(attempt.idle_by_agent.get(&offer.agent().id));
+            .chain(template.idle_by_agent.get(&offer.agent().id));
         let waiting = bound.filter_map(|id| self.instances.get(id)).filter(|instance| {
             is_waiting(instance) && !self.instances.delays().contains(instance.slot())
         });
@@ -509,7 +509,7 @@ impl Workload {
         let mut first_failure = None;
         for id in Vec::from_iter(waiting.map(|instance| instance.id.clone())) {
             let Some(instance) = self.instances.get(&id).cloned() else { continue };
-            match self.relaunch(attempt, &instance, offer, cx) {
+            match self.relaunch(template, &instance, offer, cx) {
                 Ok(()) => return Some(Ok(())),
                 failure => first_failure = first_failure.or(Some(failure)),
             }
@@ -520,7 +520,7 @@ impl Workload {
     /// Launches an instance that is bound to the offer's agent.
     fn relaunch(
         &mut self,
-        attempt: &Attempt,
+        template: &Template,
         instance: &Instance,
         offer: &mut Offer,
         cx: &mut Context,
@@ -528,15 +528,20 @@ impl Workload {
         if let Some(problem) = relaunch_obstacle(instance, cx) {
             return Err(vec![problem]);
         }
-        if let Some(later) = self.release_of_volumes(instance, attempt.app) {
+        if let Some(later) = self.release_of_volumes(instance, template.app) {
             if self.has_given_up(later) {
                 return Err(vec![Mismatch::Policy("the instance's release has failed too often")]);
             }
-            return self.relaunch(&Attempt::new(later, attempt.enforce_role), instance, offer, cx);
+            return self.relaunch(
+                &Template::new(later, template.enforce_role),
+                instance,
+                offer,
+                cx,
+            );
         }
 
         let id = &instance.id;
-        let demand = &attempt.demand;
+        let demand = &template.demand;
         let taken = if instance.is_resident() {
             offer.take_grown(demand, id, cx)
         } else {
@@ -555,7 +560,7 @@ impl Workload {
 
         if let Some(allocation) = allocation {
             let place = (id.clone(), instance.slot());
-            self.start_task(attempt, place, allocation, offer, cx);
+            self.start_task(template, place, allocation, offer, cx);
         }
         Ok(())
     }
@@ -578,11 +583,11 @@ impl Workload {
     /// states the same rules.
     fn check_agent(
         &self,
-        attempt: &Attempt,
+        template: &Template,
         offer: &Offer,
         cx: &Context,
     ) -> Result<(), Vec<Mismatch>> {
-        let app = attempt.app;
+        let app = template.app;
         let capacity = self.capacity();
         // A release from before the volumes passed to the project must not get empty volumes.
         if app.is_resident() && !(self.kind() == Kind::Resident && self.needs_new_volumes()) {
@@ -592,7 +597,7 @@ impl Workload {
         if mismatches.is_empty() && self.instances.target().matches(app) {
             mismatches = self.instances.occupancy().check(offer.agent(), capacity.desired);
         }
-        mismatches.extend(self.check_agent_itself(attempt, offer.agent(), cx));
+        mismatches.extend(self.check_agent_itself(template, offer.agent(), cx));
         // A replacement adds no instance to an agent that awaits its maintenance.
         if self.slot_placed_on(&offer.agent().id, cx).is_none() {
             mismatches.extend(offer.check_maintenance(cx));
@@ -603,27 +608,27 @@ impl Workload {
     /// Checks the rules that do not depend on the places of the other instances.
     pub(super) fn check_agent_itself(
         &self,
-        attempt: &Attempt,
+        template: &Template,
         agent: &AgentProfile,
         cx: &Context,
     ) -> Vec<Mismatch> {
-        let mut mismatches = attempt.patterns.check(agent, self.capacity().desired);
-        mismatches.extend(check_machine(attempt.app, &attempt.network, agent, cx));
+        let mut mismatches = template.patterns.check(agent, self.capacity().desired);
+        mismatches.extend(check_machine(template.app, &template.network, agent, cx));
         mismatches.extend(self.bans(cx));
         mismatches
     }
 
     /// Returns whether a working instance may move to the offer's agent, given room and a place
     /// within its constraints.
-    pub(super) fn accepts_move(&self, attempt: &Attempt, offer: &Offer, cx: &Context) -> bool {
+    pub(super) fn accepts_move(&self, template: &Template, offer: &Offer, cx: &Context) -> bool {
         let agent = &offer.agent().id;
         !offer.is_full()
-            && cx.has_room_for_launch(&attempt.app.role)
+            && cx.has_room_for_launch(&template.app.role)
             && !cx.is_evacuating(agent)
             && self.failed_starts.penalty(agent, cx.now) == 0
-            && check_external_volumes(attempt.app, offer, cx).is_none()
+            && check_external_volumes(template.app, offer, cx).is_none()
             && offer.check_maintenance(cx).is_none()
-            && self.check_agent_itself(attempt, offer.agent(), cx).is_empty()
+            && self.check_agent_itself(template, offer.agent(), cx).is_empty()
     }
 
     /// The volumes of a removed app return when its tasks have ended, so they are worth the wait.
@@ -688,20 +693,20 @@ impl Workload {
 
     fn start_task(
         &mut self,
-        attempt: &Attempt,
+        template: &Template,
         (id, (run, index)): (InstanceId, SlotKey),
         allocation: Allocation,
         offer: &mut Offer,
         cx: &mut Context,
     ) {
-        if attempt.app.is_resident() && self.instances.get(&id).is_none() {
+        if template.app.is_resident() && self.instances.get(&id).is_none() {
             prepare_new_volume(&mut self.instances, (run, index), cx);
         }
 
-        if self.releases.note_launch(attempt.app) {
+        if self.releases.note_launch(template.app) {
             self.review_stand_in(cx);
         }
-        if self.instances.target().matches(attempt.app) {
+        if self.instances.target().matches(template.app) {
             self.restart_stand_in_delay(cx);
         }
 
@@ -716,42 +721,42 @@ impl Workload {
         let incarnation = previous.map_or(1, |previous| cx.last_restore.next_incarnation(previous));
         let agent = offer.agent().clone();
         let task_id = |container: Option<&str>| id.task_id(container, incarnation).to_string();
-        let volumes = cx.volumes.mounted(attempt.app, index);
+        let volumes = cx.volumes.mounted(template.app, index);
         let launch = Launch {
             volumes: volumes
                 .map(|volume| (volume.key.name.clone(), volume.id.to_string()))
                 .collect(),
-            search_domain: search_domain(attempt.app, cx),
-            peerings: cx.peerings.of(attempt.app),
-            task_id: task_id(attempt.app.is_pod().then_some("_pod")),
+            search_domain: search_domain(template.app, cx),
+            peerings: cx.peerings.of(template.app),
+            task_id: task_id(template.app.is_pod().then_some("_pod")),
             agent_id: agent.id.to_string(),
             host: agent.hostname.clone(),
             resources: allocation.resources.to_proto(),
             host_ports: allocation.ports.clone(),
             index,
             run,
-            gang: attempt.gang.clone(),
+            gang: template.gang.clone(),
             variables: self.record.runs.variables(run),
-            enforce_role: attempt.enforce_role,
+            enforce_role: template.enforce_role,
         };
 
         let earlier_bytes = offer.launch_bytes();
-        if attempt.app.is_pod() {
-            let mut group = attempt.app.task_group(&launch, |name| task_id(Some(name)));
+        if template.app.is_pod() {
+            let mut group = template.app.task_group(&launch, |name| task_id(Some(name)));
             for task in &mut group.task_group.tasks {
                 cx.images.view().add_holders_to_task(task);
             }
             offer.launch_group(group);
         } else {
-            let mut task = attempt.app.task_info(&launch);
+            let mut task = template.app.task_info(&launch);
             cx.images.view().add_holders_to_task(&mut task);
             offer.launch(task);
         }
-        cx.launch_bytes.take(&attempt.app.role, offer.launch_bytes() - earlier_bytes);
+        cx.launch_bytes.take(&template.app.role, offer.launch_bytes() - earlier_bytes);
 
-        let staged_at = self.instances.target().launch_time(attempt.app, cx.time());
+        let staged_at = self.instances.target().launch_time(template.app, cx.time());
         let instance = Instance {
-            has_surplus: attempt.app.is_resident() && offer.has_surplus(&id, cx),
+            has_surplus: template.app.is_resident() && offer.has_surplus(&id, cx),
             has_room_for: None,
             place: keeper.map(|_| agent.clone()),
             is_foreign: false,
@@ -763,11 +768,11 @@ impl Workload {
             id,
             index,
             run,
-            app: attempt.app.clone(),
+            app: template.app.clone(),
             agent,
             volumes: allocation.volumes,
             goal: Goal::Running,
-            task: Task::staged(attempt.app, incarnation, allocation.ports, staged_at),
+            task: Task::staged(template.app, incarnation, allocation.ports, staged_at),
             volume_state: previous.map_or(VolumeState::Requested, |previous| {
                 previous.volume_state.max(VolumeState::Reserved)
             }),

@@ -20,7 +20,7 @@ use mezzo_toolkit::{AcceptedResources, AgentProfile, Demand, Mismatch, Rejection
 use mezzo_types::{NetworkMode, ResourceName};
 
 use super::Workload;
-use super::launch::Attempt;
+use super::launch::Template;
 use super::pulls::{MissingImage, Pulls};
 use super::slots::{SlotKey, Slots};
 use super::target::{Kind, Mark, active};
@@ -225,15 +225,15 @@ impl Workload {
     }
 
     fn check_own_room(&self, instance: &Instance, cx: &Context) -> Result<(), NoPlace> {
-        let attempt = self.replacement_attempt(instance, cx)?;
-        check_home(attempt.app, instance, cx)?;
-        self.check_own_agent(&attempt, instance, cx)?;
+        let template = self.replacement_template(instance, cx)?;
+        check_home(template.app, instance, cx)?;
+        self.check_own_agent(&template, instance, cx)?;
         if instance.is_resident() {
             return Ok(());
         }
 
-        if needs_new_access(attempt.app, &instance.app)
-            || !additional_room(&attempt.demand, instance).is_empty()
+        if needs_new_access(template.app, &instance.app)
+            || !additional_room(&template.demand, instance).is_empty()
         {
             return Err(NoPlace::NeedsOffer);
         }
@@ -241,23 +241,23 @@ impl Workload {
         // The quotas decide whether the role gets the freed resources back.
         let quotas = cx.quotas.recent(cx.now).ok_or(NoPlace::UnknownQuota)?;
         let [needed, freed] =
-            [&attempt.demand, &instance.demand_outside_room()].map(Demand::quantities);
-        if attempt.demand.accepted != AcceptedResources::Reserved
-            && let Some(resource) = quotas.withheld(&attempt.app.role, &needed, &freed)
+            [&template.demand, &instance.demand_outside_room()].map(Demand::quantities);
+        if template.demand.accepted != AcceptedResources::Reserved
+            && let Some(resource) = quotas.withheld(&template.app.role, &needed, &freed)
         {
             return Err(NoPlace::Withheld(resource));
         }
-        let shortage = Shortage::find(quotas, &attempt.app.role, &needed, &freed);
+        let shortage = Shortage::find(quotas, &template.app.role, &needed, &freed);
         shortage.map_or(Ok(()), |shortage| Err(NoPlace::Quota(shortage)))
     }
 
     /// Returns the launch that would replace an instance, unless no agent could get that launch.
     /// Its demand omits the part that the project's room holds.
-    fn replacement_attempt(
+    fn replacement_template(
         &self,
         instance: &Instance,
         cx: &Context,
-    ) -> Result<Attempt<'_>, NoPlace> {
+    ) -> Result<Template<'_>, NoPlace> {
         let app = self.instances.target().replacement();
         let app = app.ok_or(NoPlace::NoLaunch("no release of the app may start"))?;
 
@@ -273,16 +273,16 @@ impl Workload {
         } else if cx.awaits_agents() && app.is_sole_writer() {
             "external volumes wait for the agents to return after the restore"
         } else {
-            let mut attempt = Attempt::new(app, false);
-            attempt.demand = demand_outside_room(app);
-            return Ok(attempt);
+            let mut template = Template::new(app, false);
+            template.demand = demand_outside_room(app);
+            return Ok(template);
         };
         Err(NoPlace::NoLaunch(reason))
     }
 
     fn check_own_agent(
         &self,
-        attempt: &Attempt,
+        template: &Template,
         instance: &Instance,
         cx: &Context,
     ) -> Result<(), NoPlace> {
@@ -298,23 +298,28 @@ impl Workload {
             return Err(NoPlace::Silent);
         }
 
-        if attempt.app.has_mounts() {
+        if template.app.has_mounts() {
             return Ok(());
         }
         let mismatch = if self.instances.target().is_pinned() {
             relaunch_obstacle(instance, cx)
         } else {
-            let mut mismatches = self.check_place(attempt, agent, cx).into_iter();
+            let mut mismatches = self.check_place(template, agent, cx).into_iter();
             mismatches.rfind(|mismatch| !agent.may_lack_facts_for(mismatch))
         };
         mismatch.map_or(Ok(()), |mismatch| Err(NoPlace::Mismatch(mismatch)))
     }
 
     /// Checks an agent for a later launch, as if the kept places had their tasks already.
-    fn check_place(&self, attempt: &Attempt, agent: &AgentProfile, cx: &Context) -> Vec<Mismatch> {
-        let mut mismatches = self.check_agent_itself(attempt, agent, cx);
-        if !attempt.app.constraints.is_empty() {
-            let mut placement = self.instances.placement(attempt.app).clone();
+    fn check_place(
+        &self,
+        template: &Template,
+        agent: &AgentProfile,
+        cx: &Context,
+    ) -> Vec<Mismatch> {
+        let mut mismatches = self.check_agent_itself(template, agent, cx);
+        if !template.app.constraints.is_empty() {
+            let mut placement = self.instances.placement(template.app).clone();
             for (_, place) in kept_places(&self.instances) {
                 placement.add(place);
             }
@@ -353,25 +358,25 @@ impl Workload {
         statistics: &mut OfferStatistics,
         cx: &Context,
     ) -> Option<&'a mut Offer> {
-        let attempt = self.replacement_attempt(instance, cx).ok()?;
+        let template = self.replacement_template(instance, cx).ok()?;
         let mut fitting = Vec::new();
         for offer in offers {
-            if attempt.app.has_mounts()
-                && !cx.volumes.is_home(attempt.app, instance.index, &offer.agent().id)
+            if template.app.has_mounts()
+                && !cx.volumes.is_home(template.app, instance.index, &offer.agent().id)
             {
                 continue;
             }
 
             let is_own = offer.agent().id == instance.agent.id;
-            let mut mismatches = Vec::from_iter(offer.check_agent_support(attempt.app));
+            let mut mismatches = Vec::from_iter(offer.check_agent_support(template.app));
             if is_own && matches!(self.check_own_room(instance, cx), Err(NoPlace::NeedsOffer)) {
-                mismatches.extend(offer.check_room(&additional_room(&attempt.demand, instance)));
-            } else if !is_own && attempt.app.has_mounts() {
-                mismatches.extend(offer.check_room(&attempt.demand));
+                mismatches.extend(offer.check_room(&additional_room(&template.demand, instance)));
+            } else if !is_own && template.app.has_mounts() {
+                mismatches.extend(offer.check_room(&template.demand));
             } else if !is_own && self.kind() == Kind::Movable {
-                mismatches.extend(self.check_place(&attempt, offer.agent(), cx));
+                mismatches.extend(self.check_place(&template, offer.agent(), cx));
                 mismatches.extend(offer.check_maintenance(cx));
-                mismatches.extend(offer.check_room(&attempt.demand));
+                mismatches.extend(offer.check_room(&template.demand));
             } else {
                 continue;
             }
@@ -383,10 +388,10 @@ impl Workload {
             }
         }
 
-        let placement = self.instances.placement(attempt.app);
+        let placement = self.instances.placement(template.app);
         fitting.into_iter().min_by_key(|offer| {
             let agent = offer.agent();
-            let pull = self.search.pulls.outcome(&agent.id, attempt.app);
+            let pull = self.search.pulls.outcome(&agent.id, template.app);
             let places = cx.agents.places(&agent.id).count();
             (pull == Some(false), places, placement.crowding(agent), pull.is_none())
         })

@@ -12,7 +12,7 @@ use mezzo_apps_model::api;
 use mezzo_types::AgentId;
 use serde::{Deserialize, Serialize};
 
-use super::launch::Attempt;
+use super::launch::Template;
 use super::pulls::MissingImage;
 use super::target::{Kind, Mark, active, is_active};
 use super::{Workload, counted};
@@ -111,7 +111,7 @@ impl Workload {
     /// Begins the best move that `offers` allow.
     pub(super) fn start_move(
         &mut self,
-        attempt: &mut Attempt,
+        template: &mut Template,
         offers: &mut [Offer],
         cx: &mut Context,
     ) {
@@ -122,8 +122,8 @@ impl Workload {
         let mut usable = Vec::new();
         let mut full = Vec::new();
         for (index, offer) in offers.iter().enumerate() {
-            if self.accepts_move(attempt, offer, cx) {
-                let list = if offer.fits(&attempt.demand) { &mut usable } else { &mut full };
+            if self.accepts_move(template, offer, cx) {
+                let list = if offer.fits(&template.demand) { &mut usable } else { &mut full };
                 list.push(index);
             }
         }
@@ -153,7 +153,7 @@ impl Workload {
         next.starts_first = launches > 0;
         let offer = &mut offers[index];
         let has_begun = if next.starts_first {
-            self.launch_one(attempt, offer, cx).is_ok()
+            self.launch_one(template, offer, cx).is_ok()
         } else if let Err(missing) = self.require_images(&next.instance, offer.agent(), cx) {
             if let Some(rebalance) = &mut self.record.rebalance {
                 rebalance.problem = Some(format!("{}: {missing}", offer.agent().hostname));
