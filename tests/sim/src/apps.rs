@@ -25,6 +25,8 @@ mod definitions;
 mod developer;
 mod fairness;
 mod false_alarms;
+#[cfg(test)]
+mod gang_limits;
 mod gangs;
 mod inventory;
 mod journal;

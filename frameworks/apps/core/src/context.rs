@@ -79,6 +79,8 @@ pub(crate) struct Context {
     /// True if the shell must be asked for the master's agents.
     pub needs_listing: bool,
     pub quotas: QuotaReading,
+    /// The commits that wait for the answers to the offers that they do not use.
+    pub commits: Vec<Call>,
     /// Size of the launches of the current round, by role.
     pub launch_bytes: Budget<String>,
     timers: Timers<Timer>,
@@ -127,6 +129,7 @@ impl Context {
             needs_quotas: false,
             needs_listing: false,
             quotas: QuotaReading::default(),
+            commits: Vec::new(),
             launch_bytes: launch_budget(),
             timers: Timers::default(),
             effects: VecDeque::new(),

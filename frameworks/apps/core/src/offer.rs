@@ -343,7 +343,7 @@ impl Offer {
         self.pool.clone().into_operations()
     }
 
-    pub fn answer(self, cx: &mut Context) {
+    fn answer(self, cx: &mut Context) {
         let refuse = match self.launches {
             0 if self.awaits_next_offer || !cx.has_room_for_launch(self.role()) => {
                 REFUSAL_AFTER_CHANGE
@@ -356,5 +356,19 @@ impl Offer {
         // After a conflict, the offer of a COMMIT is still outstanding.
         let operations = if self.is_committed { Vec::new() } else { self.pool.into_operations() };
         cx.call(calls::answer(self.message.id.clone(), operations, refuse));
+    }
+}
+
+/// Answers the offers to a role, and sends its commits. A COMMIT follows the answers to the offers
+/// that it does not use, because those offers count against the role's quota limit.
+pub(crate) fn answer_all(mut offers: Vec<Offer>, cx: &mut Context) {
+    for offer in offers.extract_if(.., |offer| !offer.is_committed) {
+        offer.answer(cx);
+    }
+    for commit in std::mem::take(&mut cx.commits) {
+        cx.call(commit);
+    }
+    for offer in offers {
+        offer.answer(cx);
     }
 }

@@ -37,7 +37,7 @@ use crate::deployments::Deployments;
 use crate::gang_reservation::GangReservation;
 use crate::instance::condition_of;
 use crate::last_restore::LastRestore;
-use crate::offer::Offer;
+use crate::offer::{self, Offer};
 use crate::operations::{Operations, Parts, View};
 use crate::plan::{Basis, CarryOver, Draft};
 use crate::project_volumes::ProjectVolumes;
@@ -602,9 +602,7 @@ impl Scheduler {
                 }
             });
             gang_reservation.enlarge(&role, &mut offers, workloads, cx);
-            for offer in offers {
-                offer.answer(cx);
-            }
+            offer::answer_all(offers, cx);
         }
     }
 

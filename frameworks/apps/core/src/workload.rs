@@ -3,6 +3,7 @@
 
 mod adoption;
 mod conditions;
+mod declined_offers;
 mod delays;
 mod demands;
 mod evacuation;

@@ -4,12 +4,13 @@
 //! of a gang therefore belong to one attempt.
 
 use mezzo_apps_model::api::Run;
-use mezzo_apps_model::{Gang, Job};
+use mezzo_apps_model::{App, AppNames, Gang, GangLaunch, Job};
 use mezzo_instances::Stop;
 use mezzo_instances::deliberate_bug::{Bug, is_on};
 use mezzo_proto::v1::task_status::Reason;
 use mezzo_proto::v1::{TaskState, TaskStatus};
 use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
 
 use super::instances::Instances;
 use super::runs::Runs;
@@ -39,11 +40,26 @@ pub(super) enum Sequel {
 }
 
 impl GangAttempt {
-    /// Begins the next attempt of a run.
-    pub fn begin(run: &mut Run, gang: Gang) -> GangAttempt {
+    /// Begins the next attempt of a run. Also returns the values that its tasks share.
+    pub fn begin(
+        run: &mut Run,
+        app: &App,
+        gang: Gang,
+        cx: &mut Context,
+    ) -> (GangAttempt, GangLaunch) {
         run.attempt = run.attempt.saturating_add(1);
         run.succeeded = 0;
-        GangAttempt { run: run.number, gang, has_failed: false, was_evicted: false }
+
+        let names = AppNames::new(&app.id, &cx.config.framework_name);
+        let hosts = names.iter().flat_map(|names| (0..gang.size).map(|rank| names.instance(rank)));
+        let token = Sha256::digest([cx.config.token_key, cx.ids.next_uuid().0].concat());
+        let shared = GangLaunch {
+            attempt: run.attempt,
+            hosts: hosts.collect(),
+            peers_name: names.as_ref().map(AppNames::all_instances),
+            token: format!("{token:x}"),
+        };
+        (GangAttempt { run: run.number, gang, has_failed: false, was_evicted: false }, shared)
     }
 
     /// Returns the attempt's number to its run. Call this only if no task can ever have that

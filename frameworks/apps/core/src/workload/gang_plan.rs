@@ -1,23 +1,31 @@
 //! The places of a gang's ranks in one set of offers.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BinaryHeap};
+use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 
 use mezzo_apps_model::App;
+use mezzo_proto::v1::scheduler::Call;
 use mezzo_toolkit::{Allocation, Constraint, Crowding, Demand, Mismatch, Operator, Placement};
 use mezzo_types::AgentId;
 
 use crate::offer::Offer;
+use crate::{Instance, calls};
 
-/// An offer whose agent may run ranks.
+/// The suitability of an agent that may run ranks. Lower values are better.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Candidate {
+pub(super) struct Rating {
     /// Agents with a lower penalty are filled first.
     pub penalty: (u32, bool),
     /// Number of instances of all apps on the agent, which decides between equally crowded agents.
     pub load: usize,
+}
+
+/// An offer whose agent may run ranks.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Candidate {
+    rating: Rating,
     /// Position in the set of offers.
-    pub position: usize,
+    position: usize,
 }
 
 /// As many ranks as fit. The plan works on copies of the offers, so dropping it changes nothing.
@@ -27,13 +35,35 @@ pub(super) struct GangPlan {
     ranks: Vec<(usize, Allocation)>,
     /// The offers that were tried, without the resources of their ranks.
     remainders: BTreeMap<usize, Offer>,
-    /// The offers that have no room for a further rank.
+    /// The offers that take no further rank.
     rejections: Vec<(usize, Vec<Mismatch>)>,
 }
 
 impl GangPlan {
-    /// Spreads up to `size` ranks of `app` over the candidates.
-    pub fn new(app: &App, size: u32, offers: &[Offer], candidates: Vec<Candidate>) -> GangPlan {
+    /// Spreads up to `size` ranks of `app` over the offers that a COMMIT may use, and that `rate`
+    /// accepts.
+    pub fn new(
+        app: &App,
+        size: u32,
+        offers: &[Offer],
+        rate: impl Fn(&Offer) -> Result<Rating, Vec<Mismatch>>,
+    ) -> GangPlan {
+        let mut candidates = Vec::new();
+        let mut unsuited = Vec::new();
+        for (position, offer) in offers.iter().enumerate().filter(|(_, offer)| offer.is_unused()) {
+            match rate(offer) {
+                Ok(rating) => candidates.push(Candidate { rating, position }),
+                Err(mismatches) => unsuited.push((position, mismatches)),
+            }
+        }
+
+        let mut plan = GangPlan::best(app, size, offers, candidates);
+        plan.rejections.extend(unsuited);
+        plan
+    }
+
+    /// Returns the first whole plan within a group of agents, or else the largest plan.
+    fn best(app: &App, size: u32, offers: &[Offer], candidates: Vec<Candidate>) -> GangPlan {
         let constraints = app.plain_constraints();
 
         // With `CLUSTER`, the first rank would otherwise bind the gang to a rack that is too small.
@@ -45,7 +75,7 @@ impl GangPlan {
             groups.entry(values.collect()).or_default().push(candidate);
         }
         let mut groups = Vec::from_iter(groups.into_values());
-        groups.sort_by_cached_key(|group| group.iter().map(|member| member.penalty).max());
+        groups.sort_by_cached_key(|group| group.iter().map(|member| member.rating.penalty).max());
 
         let mut best = GangPlan::default();
         for group in groups {
@@ -65,7 +95,7 @@ impl GangPlan {
         let demand = app.demand();
         let mut placement = Placement::new(app.plain_constraints());
         let entry = |candidate: Candidate, crowding: Crowding| {
-            Reverse((candidate.penalty, crowding, candidate))
+            Reverse((candidate.rating.penalty, crowding, candidate))
         };
         let entries = candidates.into_iter().map(|candidate| entry(candidate, Crowding::default()));
         let mut queue = BinaryHeap::from_iter(entries);
@@ -132,4 +162,14 @@ impl GangPlan {
         self.ranks.sort_by_key(|(position, _)| *position);
         self.ranks
     }
+}
+
+/// Returns the COMMIT with the launches of the `used` offers. It has the id of the `first` rank.
+pub(super) fn commit(first: &Instance, offers: &mut [Offer], used: BTreeSet<usize>) -> Call {
+    let mut launches: BTreeMap<AgentId, Vec<_>> = BTreeMap::new();
+    for position in used {
+        let offer = &mut offers[position];
+        launches.entry(offer.agent().id.clone()).or_default().extend(offer.commit());
+    }
+    calls::commit(first.id.to_string(), first.app.role.clone(), launches)
 }

@@ -1,8 +1,9 @@
 //! A gang's wait for its next attempt.
 //!
-//! The scheduler answers each offer at once, so a gang starts only if one event offers room for all
-//! its ranks. Room that becomes free bit by bit arrives in separate events. The gang therefore adds
-//! up the room that it has declined, and asks for all offers again when the sum suffices.
+//! The scheduler answers each offer at once, so a gang starts only if the offers of a few seconds
+//! have room for all its ranks. Room that becomes free bit by bit is offered over a longer time.
+//! The gang therefore adds up the room that it has declined, and asks for all offers again when the
+//! sum suffices.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,6 +12,7 @@ use mezzo_apps_model::{App, PathId};
 use mezzo_toolkit::{Backoff, BackoffPolicy};
 use mezzo_types::{AgentId, Now};
 
+use super::declined_offers::DeclinedOffers;
 use super::delays::backoff_policy;
 use super::gang_plan::GangPlan;
 use crate::context::Context;
@@ -25,6 +27,7 @@ const PAUSES: BackoffPolicy =
 /// A new leader starts over with an empty state.
 #[derive(Default)]
 pub(super) struct GangWait {
+    pub declined: DeclinedOffers,
     /// Number of ranks that fitted into each agent's last offer, unless that is 0.
     room: BTreeMap<AgentId, u32>,
     /// The master's reason for rejecting the last COMMIT, until the next offers.
@@ -76,6 +79,7 @@ impl GangWait {
 
     pub fn note_commit(&mut self) {
         self.room.clear();
+        self.declined.clear();
         self.conflict = None;
         self.awaits_result = true;
     }
@@ -103,6 +107,7 @@ impl GangWait {
 
     fn pause(&mut self, app: &PathId, time: Duration, cx: &mut Context) {
         self.room.clear();
+        self.declined.clear();
         self.is_paused = true;
         cx.set_timer(Timer::App(app.clone(), AppTimer::Gang), Some(time));
     }

@@ -7,12 +7,11 @@ use std::sync::Arc;
 use mezzo_apps_model::{App, AppNames, GangLaunch, Launch};
 use mezzo_toolkit::{AgentProfile, Allocation, Demand, Mismatch, Placement};
 use mezzo_types::{AgentId, NetworkMode};
-use sha2::{Digest, Sha256};
 
 use super::Workload;
 use super::external_volumes::check_external_volumes;
 use super::gang_attempt::GangAttempt;
-use super::gang_plan::{Candidate, GangPlan};
+use super::gang_plan::{self, GangPlan, Rating};
 use super::places::relaunch_obstacle;
 use super::scale_order::prepare_new_volume;
 use super::slots::SlotKey;
@@ -22,7 +21,7 @@ use crate::instance::VolumeState;
 use crate::offer::Offer;
 use crate::project_volumes::PROJECT_VOLUMES_MAX;
 use crate::queue::Need;
-use crate::{Goal, Instance, InstanceId, OfferStatistics, ProjectVolume, Task, calls, tenant};
+use crate::{Goal, Instance, InstanceId, OfferStatistics, ProjectVolume, Task, tenant};
 
 /// The values that all launches of one definition on one set of offers share.
 pub(super) struct Template<'a> {
@@ -292,68 +291,63 @@ impl Workload {
         cx: &mut Context,
     ) {
         let app = template.app;
-        let (Some(gang), Some(run)) = (app.gang(), self.waiting_gang()) else { return };
+        let (Some(gang), Some(number)) = (app.gang(), self.waiting_gang()) else { return };
 
-        let candidates = self.gang_candidates(&template, offers, statistics, cx);
-        let plan = GangPlan::new(app, gang.size, offers, candidates);
+        let mut known = offers.to_vec();
+        let declined = self.gang_wait.declined.exchange(app, offers, cx);
+        // While the limit is too low for the gang, these offers would only lead to conflicts.
+        if self.quota.shortage.is_none() {
+            known.extend(declined);
+        }
+
+        let plan = GangPlan::new(app, gang.size, &known, |offer| self.rate(&template, offer, cx));
         if plan.size() < gang.size {
-            self.gang_wait.note_shortage(&app.id, gang.size, &plan, offers, cx);
+            self.gang_wait.note_shortage(&app.id, gang.size, &plan, &known, cx);
             for (position, mismatches) in plan.into_rejections() {
-                let offer = &offers[position];
+                let Some(offer) = offers.get(position) else { continue };
                 statistics.record_unused(cx.time(), offer.message(), offer.agent(), mismatches);
             }
             return;
         }
 
-        let Some(counts) = self.record.runs.active_mut(run) else { return };
-        self.record.attempt = Some(GangAttempt::begin(counts, gang));
-        template.gang = Some(gang_launch(app, gang.size, counts.attempt, cx));
+        let Some(run) = self.record.runs.active_mut(number) else { return };
+        let (attempt, shared) = GangAttempt::begin(run, app, gang, cx);
+        self.record.attempt = Some(attempt);
+        template.gang = Some(shared);
 
         let mut used = BTreeSet::new();
-        for (index, (position, allocation)) in (0..).zip(plan.apply(offers)) {
-            let offer = &mut offers[position];
+        for (rank, (position, allocation)) in (0..).zip(plan.apply(&mut known)) {
+            let offer = &mut known[position];
             let uuid = cx.last_restore.mark(cx.ids.next_uuid());
-            let id = InstanceId::new(app.id.clone(), uuid, index);
-            self.start_task(&template, (id, (Some(run), index)), allocation, offer, cx);
+            let id = InstanceId::new(app.id.clone(), uuid, rank);
+            self.start_task(&template, (id, (Some(number), rank)), allocation, offer, cx);
             statistics.record_used(cx.time(), &offer.agent().id);
             used.insert(position);
         }
 
-        let mut launches: BTreeMap<AgentId, Vec<_>> = BTreeMap::new();
-        for position in used {
-            let offer = &mut offers[position];
-            launches.entry(offer.agent().id.clone()).or_default().extend(offer.commit());
-        }
         if let Some(first) = self.instances().next() {
-            cx.call(calls::commit(first.id.to_string(), app.role.clone(), launches));
+            cx.commits.push(gang_plan::commit(first, &mut known, used));
         }
+        known.truncate(offers.len());
+        offers.swap_with_slice(&mut known);
 
         self.gang_wait.note_commit();
         self.quota.shortage = None;
         self.save(cx);
     }
 
-    /// Returns the offers that a COMMIT may use, and whose agents may run a rank.
-    fn gang_candidates(
+    /// Rates the offer's agent as a place for ranks, given room.
+    fn rate(
         &self,
         template: &Template,
-        offers: &[Offer],
-        statistics: &mut OfferStatistics,
+        offer: &Offer,
         cx: &Context,
-    ) -> Vec<Candidate> {
-        let mut candidates = Vec::new();
-        for (position, offer) in offers.iter().enumerate().filter(|(_, offer)| offer.is_unused()) {
-            let agent = offer.agent();
-            if let Err(mismatches) = self.check_rank(template, offer, cx) {
-                statistics.record_unused(cx.time(), offer.message(), agent, mismatches);
-                continue;
-            }
+    ) -> Result<Rating, Vec<Mismatch>> {
+        self.check_rank(template, offer, cx)?;
 
-            let failures = self.failed_starts.penalty(&agent.id, cx.now);
-            let penalty = (failures, cx.is_short_of_memory(&agent.id));
-            candidates.push(Candidate { penalty, load: cx.agents.count(&agent.id), position });
-        }
-        candidates
+        let agent = &offer.agent().id;
+        let penalty = (self.failed_starts.penalty(agent, cx.now), cx.is_short_of_memory(agent));
+        Ok(Rating { penalty, load: cx.agents.count(agent) })
     }
 
     /// Checks that the first rank of a gang may start on the offer's agent, given room.
@@ -830,14 +824,6 @@ pub(crate) fn check_machine(
 
 pub(super) fn is_waiting(instance: &Instance) -> bool {
     instance.is_idle() && instance.goal == Goal::Running && !instance.has_completed()
-}
-
-fn gang_launch(app: &App, size: u32, attempt: u32, cx: &mut Context) -> GangLaunch {
-    let names = AppNames::new(&app.id, &cx.config.framework_name);
-    let hosts = names.iter().flat_map(|names| (0..size).map(|rank| names.instance(rank)));
-    let peers_name = names.as_ref().map(AppNames::all_instances);
-    let token = Sha256::digest([cx.config.token_key, cx.ids.next_uuid().0].concat());
-    GangLaunch { attempt, hosts: hosts.collect(), peers_name, token: format!("{token:x}") }
 }
 
 fn search_domain(app: &App, cx: &Context) -> Option<String> {
