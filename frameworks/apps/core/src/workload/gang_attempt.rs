@@ -155,6 +155,18 @@ pub(super) fn lost_ranks(instances: &Instances) -> Vec<InstanceId> {
     instances.ids(|rank| rank.confirmed && rank.phase() == Phase::Inactive)
 }
 
+/// Returns a rank for whose address `waiting` waits. All ranks time out together, but only such a
+/// rank and its agent are to blame.
+pub(super) fn awaited_rank<'a>(
+    waiting: &Instance,
+    instances: &'a Instances,
+) -> Option<&'a Instance> {
+    if waiting.app.gang().is_none() || waiting.task.addresses.is_empty() {
+        return None;
+    }
+    instances.iter().find(|rank| is_live(rank) && rank.task.addresses.is_empty())
+}
+
 fn is_eviction(status: &TaskStatus) -> bool {
     match status.reason() {
         Reason::ContainerPreempted | Reason::AgentDraining => true,

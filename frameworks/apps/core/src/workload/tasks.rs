@@ -13,7 +13,7 @@ use super::delays::DelayChange;
 use super::failures::is_failed_start;
 use super::instances::{ask_master, is_agent_lost};
 use super::target::{Kind, Stage};
-use super::{RunNews, Workload, resize, rollout, scale_order};
+use super::{RunNews, Workload, gang_attempt, resize, rollout, scale_order};
 use crate::chronicle::failures::report_crash;
 use crate::context::Context;
 use crate::instance::{Phase, VolumeState, message_of};
@@ -199,9 +199,11 @@ impl Workload {
                 self.instances.set_timer(&instance, cx);
             }
             Phase::Staging => {
-                self.instances.stop(id, Goal::Running, Stop::Failed, cx);
+                let late = gang_attempt::awaited_rank(&instance, &self.instances);
+                let late = late.cloned().unwrap_or(instance);
+                self.instances.stop(&late.id, Goal::Running, Stop::Failed, cx);
                 let message = format!("the task did not start within {} s", staged.as_secs());
-                self.task_ended(&instance, message, true, cx);
+                self.task_ended(&late, message, true, cx);
             }
             Phase::Ready => {
                 self.instances.edit(id, cx, |instance| instance.task.available = true);

@@ -3,7 +3,9 @@
 use mezzo_apps_core::{Command, Input};
 use mezzo_apps_model::api::DeploymentState;
 use mezzo_apps_model::api::RunState::{self, Active, Failed, Stopped, Succeeded};
+use mezzo_proto::v1::NetworkInfo;
 use mezzo_proto::v1::TaskState::{self, TaskFailed, TaskFinished, TaskGone, TaskKilled};
+use mezzo_proto::v1::network_info::IpAddress;
 use mezzo_proto::v1::task_status::Reason;
 use serde_json::{Value, json};
 
@@ -185,6 +187,28 @@ fn failed_attempt_uses_one_retry_and_ends_before_the_next_begins() {
     world.cluster.report(&world.ids(TRAIN)[1], TaskFailed);
     world.run(60.0);
     assert_eq!((run(&world), attempts(&world)), ((Failed, 2, 2), vec![]));
+}
+
+#[test]
+fn launch_timeout_blames_the_rank_for_which_the_others_wait() {
+    let address = IpAddress { ip_address: Some("10.0.0.1".to_owned()), ..IpAddress::default() };
+    let network = NetworkInfo { ip_addresses: vec![address], ..NetworkInfo::default() };
+
+    for stuck in 0..3 {
+        let mut definition = gang(3, 0);
+        definition["cmd"] = json!("hang");
+        let mut world = running(3, definition);
+
+        let mut ranks = world.ids(TRAIN);
+        let stuck = ranks.remove(stuck);
+        for task in &ranks {
+            let status = &mut world.cluster.tasks.get_mut(task).unwrap().status;
+            status.container_status.get_or_insert_default().network_infos = vec![network.clone()];
+            world.cluster.report(task, TaskState::TaskStarting);
+        }
+        world.run(330.0);
+        assert_eq!(world.scheduler.last_failure(&id(TRAIN)).unwrap().task_id, stuck);
+    }
 }
 
 #[test]
