@@ -12,7 +12,7 @@ pub(super) fn facts(app: &App, status: &NetworkStatus) -> Vec<(&'static str, Opt
         NetworkMode::Container => network.name.as_deref().unwrap_or_default(),
     });
 
-    let clients = app.mezzo.allow_from.as_ref().map(|clients| match clients {
+    let clients = app.allowed_clients().as_deref().map(|clients| match clients {
         AllowFrom::All => "all roles".to_owned(),
         AllowFrom::Roles(roles) if roles.is_empty() => "no role".to_owned(),
         AllowFrom::Roles(roles) => Vec::from_iter(roles.iter().cloned()).join(", "),

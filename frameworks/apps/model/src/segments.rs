@@ -46,16 +46,20 @@ impl App {
         self.has_segments() && other.has_segments() && !self.shares_segment_with(other)
     }
 
-    /// Returns `mezzo.allowFrom`. Without that setting, a gang admits only its role, because the
-    /// ports of training frameworks accept commands without authentication.
-    pub(crate) fn allowed_clients(&self) -> Option<Cow<'_, AllowFrom>> {
-        match &self.mezzo.allow_from {
-            Some(clients) => Some(Cow::Borrowed(clients)),
-            None if self.gang().is_some() && !self.has_segments() => {
-                Some(Cow::Owned(AllowFrom::Roles([self.role.clone()].into())))
-            }
-            None => None,
+    /// Returns `mezzo.allowFrom`. A gang also admits its own role, in which its ranks are. Without
+    /// the setting, it admits no other role, because the ports of training frameworks accept
+    /// commands without authentication.
+    pub fn allowed_clients(&self) -> Option<Cow<'_, AllowFrom>> {
+        let listed = self.mezzo.allow_from.as_ref();
+        if self.gang().is_none() || self.has_segments() {
+            return listed.map(Cow::Borrowed);
         }
+
+        let mut clients = listed.cloned().unwrap_or(AllowFrom::Roles([].into()));
+        if let AllowFrom::Roles(roles) = &mut clients {
+            roles.insert(self.role.clone());
+        }
+        Some(Cow::Owned(clients))
     }
 
     /// Returns whether the tasks of `client` may connect to this app on the cluster network.

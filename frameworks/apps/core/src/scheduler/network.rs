@@ -218,7 +218,7 @@ impl Scheduler {
         let of_segments = self.segment_warnings(old, app).into_iter();
         warnings.extend(of_segments.map(|text| format!("warning: {text}")));
 
-        if let Some(AllowFrom::Roles(roles)) = &app.mezzo.allow_from {
+        if let Some(AllowFrom::Roles(roles)) = app.allowed_clients().as_deref() {
             if roles.contains(UNRESERVED_ROLE) {
                 warnings.push(format!(
                     "{id} allows the role '*', which is not a wildcard; see --allow-from-all"

@@ -38,10 +38,13 @@ fn numbers_of_tasks_follow_the_size() {
 }
 
 #[test]
-fn gang_admits_only_its_role_unless_it_names_clients() {
+fn gang_admits_its_role_and_only_the_clients_that_it_names() {
     let own = create(json!({"role": "shop"}), &json!({}));
     let other = App { role: "blog".to_owned(), ..own.clone() };
     assert!(own.admits(&own, false) && !own.admits(&other, false));
+
+    let shared = create(json!({"role": "shop", "mezzo": {"allowFrom": ["blog"]}}), &json!({}));
+    assert!(shared.admits(&own, false) && shared.admits(&other, false));
 
     let open = create(json!({"role": "shop", "mezzo": {"allowFrom": "all"}}), &json!({}));
     assert!(open.admits(&other, false));
