@@ -192,7 +192,9 @@ impl Workload {
         let (_, launches) = self.next_launches();
         let only_spares = (1..=self.instances.count(Mark::NeedsSpare)).contains(&launches);
         let may_start = may_preempt_anywhere(app) && cx.images.view().serves_all(app);
-        let preempt = cx.config.preempt && !only_spares && may_start;
+        // The room for one rank starts no gang. Its reservation evicts tasks for all ranks at once.
+        let is_whole = app.gang().is_none_or(|gang| gang.size == 1);
+        let preempt = cx.config.preempt && !only_spares && may_start && is_whole;
 
         let mut demands = Vec::new();
         if self.kind() != Kind::PerAgent {

@@ -1,6 +1,6 @@
 //! Jobs whose tasks start together and end together.
 
-use mezzo_apps_core::{Command, Input};
+use mezzo_apps_core::{Command, Config, Input};
 use mezzo_apps_model::api::DeploymentState;
 use mezzo_apps_model::api::RunState::{self, Active, Failed, Stopped, Succeeded};
 use mezzo_proto::v1::NetworkInfo;
@@ -382,4 +382,20 @@ fn commit_drops_no_launch_of_another_app() {
     submit(&mut world, &[app("/before", 1, json!({})), definition, app("/web", 2, json!({}))]);
     world.run(1.0);
     assert_eq!((world.cluster.live_tasks().count(), world.checker.launches()), (5, 5));
+}
+
+#[test]
+fn gang_evicts_no_task_for_a_part_of_its_ranks() {
+    let mut world = World::with(2, 0, Config { preempt: true, ..Config::default() });
+    network::enable(&mut world);
+    world.cluster.cpu_guarantee = Some(16.0);
+    world.put(&[app("/web", 2, json!({"cpus": 16}))]);
+    world.run(1.0);
+
+    submit(&mut world, &[gang(2, 0)]);
+    for seconds in [1.0, 700.0] {
+        world.run(seconds);
+        let demands = &world.cluster.demands;
+        assert!(!demands.is_empty() && demands.iter().all(|demand| !demand.preempt()));
+    }
 }
