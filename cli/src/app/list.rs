@@ -106,6 +106,7 @@ pub(super) struct JobRow {
     last_run_at: Option<Timestamp>,
     last_run_state: Option<RunState>,
     last_run_waiting: Option<RunWait>,
+    queued_runs: usize,
     held: bool,
     /// Number of tasks on suspect agents.
     unknown: usize,
@@ -120,7 +121,8 @@ impl JobRow {
     pub(super) fn new(status: &AppStatus) -> Option<JobRow> {
         let AppStatus { app, last_run, next_run_at, held, unknown, .. } = status;
         let schedule = app.mezzo.job.as_ref()?.schedule.as_ref();
-        let queued = last_run.as_ref().and_then(|run| Some(queued_run(run, run.waiting.as_ref()?)));
+        let wait = last_run.as_ref().and_then(|run| Some(queued_run(run, run.waiting.as_ref()?)));
+        let remarks = Vec::from_iter(details(status).or(wait).into_iter().chain(queue(status)));
 
         Some(JobRow {
             id: app.id.clone(),
@@ -132,11 +134,12 @@ impl JobRow {
             last_run_at: last_run.as_ref().map(|run| run.started_at),
             last_run_state: last_run.as_ref().map(|run| run.state),
             last_run_waiting: last_run.as_ref().and_then(|run| run.waiting.clone()),
+            queued_runs: status.queued_runs,
             held: *held,
             unknown: *unknown,
             program: program(app),
             state: if *held { Some("held".to_owned()) } else { last_run.as_ref().map(run_state) },
-            details: details(status).or(queued),
+            details: (!remarks.is_empty()).then(|| remarks.join("; ")),
         })
     }
 }
@@ -191,6 +194,15 @@ impl Row for Run {
 /// Returns the state of a run. In the API, a queued run is active.
 fn run_state(run: &Run) -> String {
     if run.waiting.is_some() { "queued".to_owned() } else { word(run.state) }
+}
+
+/// Describes the runs that wait behind the job's current run.
+pub(super) fn queue(status: &AppStatus) -> Option<String> {
+    match status.queued_runs {
+        0 => None,
+        1 => Some("1 further run queued".to_owned()),
+        count => Some(format!("{count} further runs queued")),
+    }
 }
 
 /// Returns a text such as `run 3, place 1: waits for the end of run 2`.

@@ -182,6 +182,7 @@ fn facts(
         ("Schedule:", job.as_ref().and_then(|job| job.schedule.clone())),
         ("Next run:", job.and_then(|job| job.next_run_at).map(relative)),
         ("Last run:", last_run),
+        ("Queue:", list::queue(status)),
         ("Version:", Some(format!("{} ({})", app.version, relative(app.version)))),
         ("Last failure:", last_failure),
     ]);

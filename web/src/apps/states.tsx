@@ -78,5 +78,6 @@ function jobState({ app, lastRun, unknown, waiting }: AppStatus): [Tone, string]
   if (unknown) return ["warning", "Unknown"];
   if (lastRun?.state === "active") return waiting ? ["warning", "Waiting"] : ["busy", "Active"];
   if (app.mezzo.job?.schedule?.suspended) return ["idle", "Suspended"];
-  return lastRun ? [TONES[lastRun.state], formatConstant(lastRun.state)] : ["idle", "Scheduled"];
+  if (lastRun) return [TONES[lastRun.state], formatConstant(lastRun.state)];
+  return ["idle", app.mezzo.job?.schedule ? "Scheduled" : "Not run"];
 }

@@ -583,7 +583,13 @@ pub struct AppStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, ts(optional))]
     pub route_warning: Option<String>,
+    /// The newest run. If the job's runs queue, this is the run whose turn it is, or else the run
+    /// that has ended last.
     pub last_run: Option<Run>,
+    /// Number of runs that wait for the end of `lastRun`.
+    #[serde(default)]
+    #[cfg_attr(test, ts(as = "Option<_>", optional))]
+    pub queued_runs: usize,
     pub next_run_at: Option<Timestamp>,
 }
 

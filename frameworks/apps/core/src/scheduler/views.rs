@@ -394,7 +394,10 @@ impl Scheduler {
             router_port: None,
             routes: Vec::new(),
             route_warning: None,
-            last_run: self.runs(id).last().map(|run| self.run_status(now, app, run, &may_view)),
+            last_run: workload
+                .and_then(Workload::current_run)
+                .map(|run| self.run_status(now, app, run, &may_view)),
+            queued_runs: workload.map_or(0, |job| job.queued_runs().count()),
             next_run_at: workload.and_then(Workload::next_run),
         })
     }

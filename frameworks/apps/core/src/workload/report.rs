@@ -41,6 +41,11 @@ impl Workload {
         self.record.runs.first_active()
     }
 
+    /// Returns the run that shows the job's state.
+    pub fn current_run(&self) -> Option<&api::Run> {
+        self.record.runs.current(self.app().mezzo.job.as_ref()?)
+    }
+
     /// Returns the runs that wait for the end of an earlier run, oldest first.
     pub fn queued_runs(&self) -> impl Iterator<Item = &api::Run> {
         self.app().mezzo.job.iter().flat_map(|job| self.record.runs.queued(job))

@@ -61,6 +61,15 @@ impl Runs {
         self.runs.iter().find(|run| run.state == RunState::Active)
     }
 
+    /// Returns the run that shows the job's state. A run that is queued, or was withdrawn from the
+    /// queue, must not hide the run ahead of it.
+    pub fn current(&self, job: &Job) -> Option<&Run> {
+        if !job.queues_runs() {
+            return self.runs.last();
+        }
+        self.first_active().or_else(|| self.runs.iter().max_by_key(|run| run.ended_at))
+    }
+
     pub fn active(&self, number: u64) -> Option<&Run> {
         self.runs.iter().find(|run| run.number == number && run.state == RunState::Active)
     }

@@ -399,3 +399,22 @@ fn gang_evicts_no_task_for_a_part_of_its_ranks() {
         assert!(!demands.is_empty() && demands.iter().all(|demand| !demand.preempt()));
     }
 }
+
+#[test]
+fn queued_or_withdrawn_run_does_not_hide_the_run_ahead() {
+    let shown = |world: &World| {
+        let status = world.scheduler.status(world.now(), &id(TRAIN), |_| true).unwrap();
+        status.last_run.map(|run| (run.number, run.state, status.queued_runs)).unwrap()
+    };
+    let mut world = running(1, gang(1, 0));
+    start_with(&mut world, TRAIN, &[]).unwrap();
+    assert_eq!(shown(&world), (1, Active, 1));
+
+    world.execute(Command::StopRun(id(TRAIN), 2)).unwrap();
+    world.run(1.0);
+    assert_eq!(shown(&world), (1, Active, 0));
+
+    world.cluster.report(&world.ids(TRAIN)[0], TaskFailed);
+    world.run(1.0);
+    assert_eq!(shown(&world), (1, Failed, 0));
+}
