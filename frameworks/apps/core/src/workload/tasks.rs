@@ -432,7 +432,13 @@ impl Workload {
         if !self.record.runs.start_with(cx.time(), variables) {
             return Err(Error::TooManyRuns(self.id().clone()));
         }
-        self.reset_failures(cx);
+
+        // The launch delay belongs to the run ahead.
+        if self.queued_runs().next().is_some() {
+            self.save(cx);
+        } else {
+            self.reset_failures(cx);
+        }
         Ok(())
     }
 

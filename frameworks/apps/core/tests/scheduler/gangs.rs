@@ -418,3 +418,15 @@ fn queued_or_withdrawn_run_does_not_hide_the_run_ahead() {
     world.run(1.0);
     assert_eq!(shown(&world), (1, Failed, 0));
 }
+
+#[test]
+fn queued_run_leaves_the_launch_delay_of_a_retry() {
+    let mut definition = gang(2, 1);
+    definition["backoffSeconds"] = json!(60);
+    let mut world = running(2, definition);
+    world.cluster.report(&world.ids(TRAIN)[0], TaskFailed);
+    world.run(5.0);
+
+    start_with(&mut world, TRAIN, &[]).unwrap();
+    assert_eq!(run(&world), (Active, 1, 1));
+}
