@@ -11,10 +11,11 @@ use mezzo_proto::internal::v1::{
 };
 use mezzo_proto::storage::v1::StateRecord;
 use mezzo_proto::storage::v1::command::Command;
+use mezzo_proto::v1::TaskState::TaskFinished;
 use mezzo_proto::v1::master::{
     GetNetworkRequest, GetNetworkResponse, NetworkMachine, NetworkSettings, UpdateNetworkRequest,
 };
-use mezzo_types::{AgentId, is_terminal};
+use mezzo_types::AgentId;
 
 use crate::cluster::TaskKey;
 use crate::error::SubnetProblem;
@@ -267,12 +268,12 @@ impl Network {
         backends::instances(claims.named(&request.cluster_name), endpoints)
     }
 
-    /// Returns whether a cluster name lists a task that has not ended, but has no endpoint.
+    /// Returns whether a cluster name lists a task that has neither an endpoint nor succeeded.
     pub fn awaits_tasks(&self, cluster: &dyn Cluster, name: &str) -> bool {
         let Some(Tables { claims, endpoints, .. }) = &self.tables else { return false };
         backends::listed_tasks(claims.named(name)).any(|key| {
             endpoints.get(&key).is_none()
-                && cluster.task(&key.0, &key.1).is_some_and(|task| !is_terminal(task.state))
+                && cluster.task(&key.0, &key.1).is_some_and(|task| task.state != TaskFinished)
         })
     }
 

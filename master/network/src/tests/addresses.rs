@@ -46,7 +46,7 @@ fn backends_follow_tasks_and_machines_without_the_scheduler() {
 }
 
 #[test]
-fn name_awaits_its_tasks_until_they_have_an_address_or_end() {
+fn name_awaits_its_tasks_until_they_have_an_address_or_succeed() {
     let world = &mut database();
     let awaits_tasks = |world: &World| world.network.awaits_tasks(&world.machines, DB);
 
@@ -58,6 +58,8 @@ fn name_awaits_its_tasks_until_they_have_an_address_or_end() {
     world.set_task("t2", Some(Task::at("b", "10.0.4.2").in_state(TaskState::TaskStarting)));
     assert!(!awaits_tasks(world));
 
+    world.set_task("t2", Some(Task::on_host("b").in_state(TaskState::TaskFailed)));
+    assert!(awaits_tasks(world));
     world.set_task("t2", Some(Task::at("b", "10.0.4.2").in_state(TaskState::TaskFinished)));
     assert!(!awaits_tasks(world));
 }
