@@ -26,6 +26,8 @@ pub struct Gang {
 /// The values that all tasks of an attempt share.
 #[derive(Clone, Debug)]
 pub struct GangLaunch {
+    /// A name of the run that no other run gets, not even after the job is created again.
+    pub run_id: String,
     /// Counts the attempts of the run, from 1.
     pub attempt: u32,
     /// The DNS name of each rank.
@@ -45,6 +47,7 @@ impl GangLaunch {
             ("MEZZO_GANG_RANK", rank.to_string()),
             ("MEZZO_GANG_SIZE", size.to_string()),
             ("MEZZO_GANG_HOSTS", self.hosts.join(",")),
+            ("MEZZO_GANG_RUN_ID", self.run_id.clone()),
             ("MEZZO_GANG_ATTEMPT", self.attempt.to_string()),
             ("MEZZO_GANG_TOKEN", self.token.clone()),
             ("PET_NNODES", size.to_string()),

@@ -54,6 +54,7 @@ impl GangAttempt {
         let hosts = names.iter().flat_map(|names| (0..gang.size).map(|rank| names.instance(rank)));
         let token = Sha256::digest([cx.config.token_key, cx.ids.next_uuid().0].concat());
         let shared = GangLaunch {
+            run_id: format!("{}-{}-{}", app.id.safe_name(), run.number, run.started_at.unix_ms()),
             attempt: run.attempt,
             hosts: hosts.collect(),
             peers_name: names.as_ref().map(AppNames::all_instances),

@@ -1,6 +1,6 @@
 //! Jobs whose tasks start together and end together.
 
-use mezzo_apps_core::{Command, Config, Input};
+use mezzo_apps_core::{Change, Command, Config, Input};
 use mezzo_apps_model::api::DeploymentState;
 use mezzo_apps_model::api::RunState::{self, Active, Failed, Stopped, Succeeded};
 use mezzo_proto::v1::NetworkInfo;
@@ -429,4 +429,20 @@ fn queued_run_leaves_the_launch_delay_of_a_retry() {
 
     start_with(&mut world, TRAIN, &[]).unwrap();
     assert_eq!(run(&world), (Active, 1, 1));
+}
+
+#[test]
+fn run_keeps_its_id_through_attempts_and_a_new_job_gets_another() {
+    let ids = |world: &World| variable(world, "MEZZO_GANG_RUN_ID");
+    let mut world = running(2, gang(2, 0));
+    let first = ids(&world);
+    world.kill(&world.ids(TRAIN)[0], false).unwrap();
+    world.run(1.0);
+    assert_eq!(ids(&world), first);
+
+    world.change(Change::RemoveApp(id(TRAIN)));
+    world.run(5.0);
+    submit(&mut world, &[gang(2, 0)]);
+    world.run(1.0);
+    assert_ne!(ids(&world)[0], first[0]);
 }

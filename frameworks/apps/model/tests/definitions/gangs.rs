@@ -89,7 +89,13 @@ fn refusals_of_networks_and_volumes_name_the_remedy() {
 fn task_gets_the_options_of_torchrun_unless_the_job_sets_them() {
     let app = create(json!({"gpus": 8, "env": {"PET_MASTER_PORT": "1234"}}), &json!({}));
     let hosts = ["a", "b", "c", "d"].map(str::to_owned).to_vec();
-    let gang = Some(GangLaunch { attempt: 3, hosts, peers_name: None, token: "secret".to_owned() });
+    let gang = Some(GangLaunch {
+        run_id: "train-1-0".to_owned(),
+        attempt: 3,
+        hosts,
+        peers_name: None,
+        token: "secret".to_owned(),
+    });
     let task = app.task_info(&Launch { index: 2, gang, ..Launch::default() });
 
     let variables = task.command.unwrap().environment.unwrap().variables;
@@ -99,6 +105,7 @@ fn task_gets_the_options_of_torchrun_unless_the_job_sets_them() {
         ("MEZZO_GANG_ATTEMPT", "3"),
         ("MEZZO_GANG_HOSTS", "a,b,c,d"),
         ("MEZZO_GANG_RANK", "2"),
+        ("MEZZO_GANG_RUN_ID", "train-1-0"),
         ("MEZZO_GANG_SIZE", "4"),
         ("MEZZO_GANG_TOKEN", "secret"),
         ("PET_MASTER_ADDR", "a"),
