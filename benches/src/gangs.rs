@@ -13,7 +13,7 @@ use mezzo_tests_harness::{JoinedCluster, Machine, retry};
 use self::slurm::Slurm;
 use crate::conditions::Conditions;
 use crate::launch::Sizes;
-use crate::recovery::series::{Phase, Series};
+use crate::recovery::series::Series;
 use crate::result::{Baseline, Goal, Measurement, median};
 use crate::rivals::probe::Probe;
 use crate::rivals::system::SHELL;
@@ -25,14 +25,16 @@ const GOAL_RATIO: f64 = 0.2;
 /// The interval at which Slurm's controller looks for work. The rounds spread their commands over
 /// this interval.
 const SLURM_TICK: Duration = Duration::from_secs(1);
+/// Time in which the system that ran last finishes its cleanup.
+const REST: Duration = Duration::from_secs(1);
 const JOB: &str = "/bench/gang";
 
 /// The time until all ranks run, for each way to start them.
 #[derive(Debug)]
 struct Round {
     mezzo: Duration,
-    sbatch: Duration,
     srun: Duration,
+    sbatch: Duration,
 }
 
 /// Runs `gangs`.
@@ -48,17 +50,19 @@ pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
 
     // The first job of each system warms it up.
     let slurm = Slurm::start(master, &agents)?;
-    slurm.srun(&script)?;
-    probe.wait_for(SIZE)?;
     create_job(master, &script)?;
+    probe.wait_for(SIZE)?;
+    slurm.sbatch(&script)?;
     probe.wait_for(SIZE)?;
 
     let conditions = Conditions::now()?;
     let series = Series::measure(sizes, |phase| {
+        // The previous batch job started at a tick, so this wait sets the round's phase.
+        phase.wait(SLURM_TICK);
         Ok(Round {
-            mezzo: time_start(&probe, phase, || run_job(master))?,
-            sbatch: time_start(&probe, phase, || slurm.sbatch(&script))?,
-            srun: time_start(&probe, phase, || slurm.srun(&script))?,
+            mezzo: time_start(&probe, || run_job(master))?,
+            srun: time_start(&probe, || slurm.srun(&script))?,
+            sbatch: time_start(&probe, || slurm.sbatch(&script))?,
         })
     })?;
 
@@ -103,12 +107,8 @@ fn run_job(master: &Machine) -> Result<()> {
 
 /// Returns the time from the call of `run_job` until all ranks have reported to `probe`. `run_job`
 /// returns when its system is idle again.
-fn time_start(
-    probe: &Probe,
-    phase: Phase,
-    run_job: impl FnOnce() -> Result<()>,
-) -> Result<Duration> {
-    phase.wait(SLURM_TICK);
+fn time_start(probe: &Probe, run_job: impl FnOnce() -> Result<()>) -> Result<Duration> {
+    thread::sleep(REST);
 
     let begin = Instant::now();
     let (outcome, observed) = thread::scope(|scope| {

@@ -1,4 +1,4 @@
-//! A controller and nodes of Slurm, with the default settings of its scheduler.
+//! A controller and nodes of Slurm.
 
 use std::fs;
 use std::process::Command;
@@ -77,6 +77,9 @@ impl<'a> Slurm<'a> {
             format!("SlurmdPidFile={shared}/%n.pid"),
             // The default needs the machine's cgroups, which a `Daemon` cannot reach.
             "ProctrackType=proctrack/linuxproc".to_owned(),
+            // By default, a batch job waits until the scheduler's last pass is 3 s old. That would
+            // punish Slurm for the previous round.
+            "SchedulerParameters=batch_sched_delay=0".to_owned(),
             "PartitionName=all Nodes=ALL Default=YES".to_owned(),
         ];
 
