@@ -16,7 +16,7 @@ STEPS = 100
 CHECKPOINT_INTERVAL = 20
 
 ATTEMPT = int(os.environ["MEZZO_GANG_ATTEMPT"])
-CHECKPOINTS = Path("/checkpoints") / f"run-{os.environ['MEZZO_JOB_RUN']}"
+CHECKPOINTS = Path("/checkpoints") / os.environ["MEZZO_GANG_RUN_ID"]
 
 
 def save_checkpoint(step, model, optimizer):

@@ -27,13 +27,13 @@ fn killed_rank_of_pytorch_resumes_with_the_result_of_an_undisturbed_run() -> Res
         check_contains(&undisturbed, "attempt 1: 2 ranks start after step 0")?;
 
         // Rank 0 blocks when it opens this pipe, so the attempt cannot outrun the test.
-        let directory = checkpoints.join("run-2");
+        let directory = checkpoints.join("disturbed");
         fs::create_dir(&directory)?;
         mkfifo(&directory.join("1-60.draft"), Mode::empty())?;
         open_to_all(&directory)?;
         open_to_all(&directory.join("1-60.draft"))?;
 
-        bed.developer.run("job run train")?;
+        bed.developer.run("job run train -e MEZZO_GANG_RUN_ID=disturbed")?;
         let ranks = bed.developer.wait_for_attempt("train", 1)?;
         ensure!(ranks[0]["host"] != ranks[1]["host"], "the ranks share an agent: {ranks:#?}");
         eventually("the second checkpoint", || directory.join("1-40.pt").exists().then_some(()))?;
