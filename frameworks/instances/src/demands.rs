@@ -5,7 +5,7 @@ use std::mem::{replace, take};
 
 use mezzo_proto::v1::scheduler::{Call, Demand};
 use mezzo_proto::v1::value::Scalar;
-use mezzo_toolkit::{OfferPool, StatedDemands, calls};
+use mezzo_toolkit::{OfferPool, StatedDemands, WaitingTask, calls};
 use mezzo_types::{AgentId, Now};
 
 use crate::Effect;
@@ -126,6 +126,22 @@ impl<O: Ord + Clone> Demands<O> {
     /// Returns whether an owner has demands.
     pub fn contains(&self, owner: &O) -> bool {
         self.stated.contains(&Origin::Owner(owner.clone()))
+    }
+
+    /// Returns the tasks for which the owners wait.
+    pub fn tasks(&self) -> impl Iterator<Item = (&O, WaitingTask)> {
+        self.stated.tasks().filter_map(|(origin, task)| match origin {
+            Origin::Owner(owner) => Some((owner, task)),
+            Origin::Shared(..) | Origin::Probe(_) => None,
+        })
+    }
+
+    /// Returns the resources for which the groups wait, described as tasks.
+    pub fn shared_tasks(&self) -> impl Iterator<Item = (&O, WaitingTask)> {
+        self.stated.tasks().filter_map(|(origin, task)| match origin {
+            Origin::Shared(group, _) => Some((group, task)),
+            Origin::Owner(_) | Origin::Probe(_) => None,
+        })
     }
 
     /// Returns the next changed list of demands. Send the lists before the round's launches,

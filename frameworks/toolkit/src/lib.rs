@@ -47,6 +47,7 @@ mod retries;
 mod selection;
 mod stated_demands;
 mod statement;
+mod waiting_task;
 
 pub use agent_conditions::{AgentConditions, Condition, Suspicion};
 pub use agent_profile::AgentProfile;
@@ -69,3 +70,4 @@ pub use rejections::{Rejection, Rejections};
 pub use retries::Retries;
 pub use stated_demands::StatedDemands;
 pub use statement::Statement;
+pub use waiting_task::WaitingTask;

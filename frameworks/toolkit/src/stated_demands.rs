@@ -8,7 +8,7 @@ use mezzo_proto::v1::scheduler::{Call, Demand};
 use mezzo_types::Now;
 use prost::Message;
 
-use crate::calls;
+use crate::{WaitingTask, calls};
 
 /// The master's limit on the demands of one role.
 const STATED_MAX: usize = 32;
@@ -125,6 +125,17 @@ impl<W: Ord + Clone> StatedDemands<W> {
     /// Returns whether a waiter has demands.
     pub fn contains(&self, waiter: &W) -> bool {
         self.by_waiter.get(waiter).is_some_and(|waiter| !waiter.encodings.is_empty())
+    }
+
+    /// Returns the tasks of all waiters, stated or not.
+    pub fn tasks(&self) -> impl Iterator<Item = (&W, WaitingTask)> {
+        self.by_waiter.iter().flat_map(move |(waiter, Waiter { role, encodings, .. })| {
+            encodings.iter().filter_map(move |encoding| {
+                let list = self.by_role.get(role)?;
+                let (_, demand) = list.queue.get(&list.entries.get(encoding)?.position)?;
+                Some((waiter, WaitingTask::new(role, demand)))
+            })
+        })
     }
 
     /// Repeats all lists. Call this after each SUBSCRIBE and UPDATE_FRAMEWORK, which can end

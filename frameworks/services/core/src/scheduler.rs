@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use mezzo_instances::Standing;
 use mezzo_journal::{Journal, Outages};
 use mezzo_proto::v1;
-use mezzo_toolkit::{OfferPool, calls};
+use mezzo_toolkit::{OfferPool, WaitingTask, calls};
 use mezzo_types::{AgentId, FrameworkId, Now};
 
 use crate::api::{Endpoints, ServiceStatus};
@@ -192,6 +192,14 @@ impl Scheduler {
     /// Returns whether the service `name` waits for an offer.
     pub fn waits_for_offers(&self, name: &str) -> bool {
         self.cx.engine.demands.contains(&OwnerId::Service(name.to_owned()))
+    }
+
+    /// Returns the tasks that wait for offers, each with the name of its service.
+    pub fn waiting_tasks(&self) -> impl Iterator<Item = (&str, WaitingTask)> {
+        self.cx.engine.demands.tasks().filter_map(|(owner, task)| match owner {
+            OwnerId::Service(name) => Some((name.as_str(), task)),
+            OwnerId::Unmanaged(_) => None,
+        })
     }
 
     /// Returns the roles whose backup storages the shell must report.

@@ -47,6 +47,10 @@ pub(super) fn answer(state: &State, caller: &Caller, uri: &Uri) -> Reply {
                 core.services().filter(|service| may_view(service) && !service.is_deleted());
             json(&Vec::from_iter(services.map(|service| secrets(state, service))))
         }
+        ["v1", "demands"] => {
+            let tasks = core.waiting_tasks().filter(|(name, _)| visible(name).is_ok());
+            json(&Vec::from_iter(tasks.map(|(_, task)| task)))
+        }
         ["v1", "services"] => json(&Vec::from_iter(core.names().into_iter().filter_map(status))),
         ["v1", "services", name] => {
             json(&status(name).ok_or_else(|| Error::UnknownService(name.to_owned()))?)
