@@ -295,8 +295,19 @@ impl Runs {
 
         self.is_abandoned &= !self.launched.is_empty();
 
+        self.drop_oldest();
+    }
+
+    /// Drops the runs that ended first. The last run stays, because it has the highest number.
+    fn drop_oldest(&mut self) {
         let excess = self.runs.len().saturating_sub(self.launched.len() + ENDED_MAX);
-        for run in self.runs.extract_if(.., |run| run.state != RunState::Active).take(excess) {
+        let earlier = self.runs.iter().rev().skip(1);
+        let mut ends = Vec::from_iter(earlier.filter_map(|run| Some((run.ended_at?, run.number))));
+        ends.sort_unstable();
+        ends.truncate(excess);
+
+        let is_dropped = |run: &mut Run| ends.iter().any(|(_, number)| *number == run.number);
+        for run in self.runs.extract_if(.., is_dropped) {
             self.dropped_success = self.dropped_success.max(success_time(&run));
         }
     }
