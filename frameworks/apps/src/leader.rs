@@ -186,6 +186,7 @@ impl Apps {
             Effect::TakeInventory => self.take_inventory(state, term).await,
             Effect::Pull(pull) => state.start_pull(pull, term),
             Effect::ReadListing => state.read_listing(term),
+            Effect::ReadServiceTasks => state.read_service_tasks(term),
             Effect::ListAgents => state.list_agents(term),
             Effect::CallAgent(call) => state.call_agent(call, term),
             Effect::ImageKept(task, outcome) => state.keep_waiters.finish(&task, outcome),

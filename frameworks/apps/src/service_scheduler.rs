@@ -9,7 +9,7 @@ use bytes::Bytes;
 use http::header::{AUTHORIZATION, HOST};
 use http::{Request, StatusCode};
 use mezzo_access::{Identity, SchedulerKind, dial};
-use mezzo_apps_core::Input;
+use mezzo_apps_core::{Input, WaitingTask};
 use mezzo_journal::{Page, Report, SubjectKind};
 use mezzo_scheduler_shell::{DispatchError, JOURNAL_WAIT, Replica};
 use mezzo_sdk::{Master, OperatorError, SchedulerSearchError, scheduler_address};
@@ -102,6 +102,17 @@ impl ServiceScheduler {
         let (head, body) = response.into_parts();
         let body = to_bytes(Body::new(body), ANSWER_BYTES_MAX).await.map_err(io::Error::other)?;
         Ok((head.status, body))
+    }
+}
+
+/// Returns the tasks of services that wait for offers.
+pub(crate) async fn waiting_tasks(
+    replica: &Replica,
+    master: &Master,
+) -> Result<Vec<WaitingTask>, ServiceSchedulerError> {
+    match ServiceScheduler::find(replica, master).await? {
+        Some(scheduler) => scheduler.get("/v1/demands").await,
+        None => Ok(Vec::new()),
     }
 }
 

@@ -34,6 +34,12 @@ pub enum Bug {
     OverlapsAttempts,
     /// Keeps the reservations of a gang that no longer needs them.
     KeepsGangReservations,
+    /// Waits for ever for the return of an unreachable task.
+    AwaitsLostTasks,
+    /// Frees the reservation of a gang for a task that could not use it.
+    GangYieldsToAll,
+    /// Keeps the reservation of a gang from all waiting tasks.
+    GangYieldsToNothing,
 }
 
 #[cfg(feature = "deliberate-bugs")]

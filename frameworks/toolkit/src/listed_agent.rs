@@ -4,6 +4,8 @@ use mezzo_proto::v1;
 use mezzo_proto::v1::master::response::get_agents;
 use mezzo_types::{AgentId, Resource, Resources};
 
+use crate::owner::owner_of;
+
 /// An agent for which a scheduler can imagine offers, to try a placement before it needs one.
 #[derive(Debug)]
 pub struct ListedAgent {
@@ -49,6 +51,15 @@ impl ListedAgent {
                 ..v1::Offer::default()
             },
         })
+    }
+
+    /// Returns the capacity, with the dynamic reservations that an operator has made for `role`.
+    pub fn capacity_for(&self, role: &str) -> Resources {
+        let granted = self.total.eligible_for(role).filter(|resource| {
+            resource.reservation_role().is_some() && owner_of(resource).is_none()
+        });
+        let dynamic = granted.without(&granted.persistent_volumes()).without(&self.capacity);
+        self.capacity.without(&dynamic.pop_reservation()) + dynamic
     }
 
     /// Returns the agent's offer to `role`, without resources. The list of agents has no

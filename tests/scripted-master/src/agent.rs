@@ -22,6 +22,8 @@ pub struct Agent {
     pub lacks_views: bool,
     pub allowed_host_path: Option<&'static str>,
     pub container_policy: Option<v1::ContainerPolicy>,
+    /// The maintenance window that offers announce.
+    pub unavailability: Option<v1::Unavailability>,
     pub free: Resources,
     pub is_draining: bool,
     pub is_deactivated: bool,
@@ -71,6 +73,7 @@ impl Agent {
             url: Some(v1::Url { address, ..Default::default() }),
             attributes: info.attributes,
             resources: resources.to_proto(),
+            unavailability: self.unavailability,
             domain: info.domain,
             machine_name: info.machine_name,
             architecture: info.architecture,

@@ -17,6 +17,9 @@ pub(crate) struct Agents {
     /// True if the places have changed since the last computation of demands.
     pub have_places_changed: bool,
     drains: BTreeMap<AgentId, Drain>,
+    /// The agents whose last offer has announced a maintenance that is near or has begun. The
+    /// master's list of agents lacks this fact.
+    in_maintenance: BTreeSet<AgentId>,
 }
 
 /// A graceful drain. The master kills no task while the inverse offer is unanswered.
@@ -71,6 +74,18 @@ impl Agents {
     /// Returns the number of [`instances`](Self::instances) of all apps.
     pub fn count(&self, agent: &AgentId) -> usize {
         self.instances.get(agent).map_or(0, BTreeSet::len)
+    }
+
+    pub fn awaits_maintenance(&self, agent: &AgentId) -> bool {
+        self.in_maintenance.contains(agent)
+    }
+
+    pub fn set_maintenance(&mut self, agent: &AgentId, is_near: bool) {
+        if is_near {
+            self.in_maintenance.insert(agent.clone());
+        } else {
+            self.in_maintenance.remove(agent);
+        }
     }
 
     pub fn is_draining(&self, agent: &AgentId) -> bool {

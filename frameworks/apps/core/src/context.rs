@@ -78,6 +78,8 @@ pub(crate) struct Context {
     pub needs_quotas: bool,
     /// True if the shell must be asked for the master's agents.
     pub needs_listing: bool,
+    /// True if the shell must be asked for the waiting tasks of services.
+    pub needs_service_tasks: bool,
     pub quotas: QuotaReading,
     /// The commits that wait for the answers to the offers that they do not use.
     pub commits: Vec<Call>,
@@ -128,6 +130,7 @@ impl Context {
             needs_inventory: false,
             needs_quotas: false,
             needs_listing: false,
+            needs_service_tasks: false,
             quotas: QuotaReading::default(),
             commits: Vec::new(),
             launch_bytes: launch_budget(),
@@ -307,6 +310,9 @@ impl Context {
         }
         if std::mem::take(&mut self.needs_listing) && self.is_subscribed() {
             return Some(Effect::ReadListing);
+        }
+        if std::mem::take(&mut self.needs_service_tasks) {
+            return Some(Effect::ReadServiceTasks);
         }
 
         if let Some(effect) = self.images.poll_effect() {

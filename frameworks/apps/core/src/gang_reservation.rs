@@ -4,13 +4,14 @@
 //! their resources become free, the holder keeps them in two ways:
 //!
 //! - The scheduler hides them from other jobs, in the offers to all roles.
-//! - The offers to the gang's role reserve them, which also keeps other frameworks away. While an
-//!   app or a guarantee lacks resources, the holder *gives way*, and frees all its reservations.
+//! - The offers to the gang's role reserve them, which also keeps other frameworks away. If an
+//!   app, a service or a guarantee needs them, the holder *gives way*, and frees all of them.
 //!
 //! Every offered reservation is freed unless the holder wants it, so no path needs its own cleanup.
 
 mod holder;
 mod sites;
+mod waiters;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,31 +20,32 @@ use mezzo_apps_model::{App, PathId, Timestamp};
 use mezzo_instances::Reservation;
 use mezzo_instances::deliberate_bug::{Bug, is_on};
 use mezzo_proto::v1::scheduler;
-use mezzo_toolkit::{Demand, Statement};
-use mezzo_types::{AgentId, Quantities, UNRESERVED_ROLE};
+use mezzo_toolkit::{Demand, Statement, WaitingTask};
+use mezzo_types::{AgentId, Now, Quantities, UNRESERVED_ROLE};
 use serde::{Deserialize, Serialize};
 
 use holder::Holder;
 use sites::Sites;
+pub(crate) use waiters::Origin;
+use waiters::Waiters;
 
 use crate::context::Context;
 use crate::offer::Offer;
-use crate::operations::Operations;
 use crate::reservation_id::ReservationId;
 use crate::run_queue::RunQueue;
 use crate::store::{Snapshot, Table};
 use crate::timers::Timer;
-use crate::trial::{AppUsage, GangTrial, Places};
+use crate::trial::{AppUsage, GangTrial, Places, WaiterTrial};
 use crate::workload::{PLACE_DEMANDS_MAX, Workload, counted};
 use crate::workloads::Workloads;
-use crate::{Listing, OfferStatistics};
+use crate::{Listing, OfferStatistics, Quotas};
 
 /// Interval of the surveys while a gang is overdue. The master does not tell frameworks about the
 /// agents that it does not offer.
 const SURVEY_INTERVAL: Duration = Duration::from_secs(60);
 /// Time after which a listing shows a change of a reservation. The two use different connections.
 const SETTLING_TIME: Duration = Duration::from_secs(30);
-/// Time from the end of a reservation to the survey that chooses the next holder.
+/// Minimum time from the end of a reservation to the survey that chooses the next holder.
 const SUCCESSION_DELAY: Duration = Duration::from_secs(1);
 /// Maximum number of gangs that one survey tries. Each trial visits all agents.
 const TRIALS_MAX: usize = 16;
@@ -65,8 +67,13 @@ pub(crate) struct GangReservation {
     holder: Option<Holder>,
     /// The holder of the previous leader, until the run queue is complete.
     restored: Option<Record>,
+    /// The end of the holder's time, or of the pause after the last holder.
+    deadline_ns: u64,
+    waiters: Waiters,
     gives_way: bool,
     sites: Sites,
+    /// True if the next listing is for a survey. The trials of the waiters need further listings.
+    is_survey_due: bool,
     /// The time of the last change after which the sites may be out of date.
     doubted_at_ns: Option<u64>,
 }
@@ -117,6 +124,7 @@ impl GangReservation {
     fn begin(&mut self, holder: Holder, cx: &mut Context) {
         let left = cx.config.gang_reserve_for.saturating_sub(cx.time().since(holder.since));
         cx.set_timer(Timer::GangReservation, Some(left));
+        self.deadline_ns = cx.now.plus(left);
         self.holder = Some(holder);
     }
 
@@ -148,19 +156,33 @@ impl GangReservation {
 
     fn end(&mut self, cx: &mut Context) {
         let Some(holder) = self.holder.take() else { return };
+        self.waiters = Waiters::default();
+        self.gives_way = false;
+
         cx.store.delete(Table::GangHolder, RECORD);
         cx.set_timer(Timer::GangReservation, None);
-        cx.ensure_timer(Timer::GangSurvey, SUCCESSION_DELAY);
         cx.agents.set_gang_places([]);
         cx.engine.demands.revive(&holder.app.role);
         self.doubt_sites(cx);
+
+        let pause = self.pause(cx);
+        self.deadline_ns = cx.now.plus(pause);
+        cx.ensure_timer(Timer::GangSurvey, pause.max(SUCCESSION_DELAY));
     }
 
-    /// Ends a reservation that has reached its time limit. Its gang must wait again, so that other
-    /// gangs and the small tasks get a turn.
+    /// Returns the time without a holder that follows the current holder. It grows with the time
+    /// that the holder has used, so that no succession of gangs locks the other jobs out.
+    fn pause(&self, cx: &Context) -> Duration {
+        let limit = cx.config.gang_reserve_for;
+        let left = Duration::from_nanos(self.deadline_ns.saturating_sub(cx.now.mono_ns));
+        let used_part = limit.saturating_sub(left).div_duration_f64(limit).min(1.0);
+        cx.config.gang_reserve_after.mul_f64(used_part)
+    }
+
+    /// Ends a reservation that has reached its time limit.
     pub fn expire(&mut self, queue: &mut RunQueue, cx: &mut Context) {
         if let Some(holder) = &self.holder {
-            queue.restart_wait(cx.now, holder.job());
+            queue.note_expiry(cx.now, holder.job());
         }
         self.end(cx);
     }
@@ -180,17 +202,18 @@ impl GangReservation {
 
     /// Schedules a survey for the time at which a gang whose turn has come is overdue.
     pub fn await_overdue(job: &PathId, queue: &RunQueue, cx: &mut Context) {
-        if let Some(waited) = queue.waiting_time(cx.now, job) {
-            cx.ensure_timer(Timer::GangSurvey, cx.config.gang_reserve_after.saturating_sub(waited));
+        if let Some(wait) = queue.remaining_wait(cx.now, job, cx.config.gang_reserve_after) {
+            cx.ensure_timer(Timer::GangSurvey, wait);
         }
     }
 
     /// Asks for the master's agents if a gang is overdue or the sites are in doubt, and schedules
     /// the next question.
-    pub fn ask_for_survey(&self, queue: &RunQueue, cx: &mut Context) {
+    pub fn ask_for_survey(&mut self, queue: &RunQueue, cx: &mut Context) {
         let mut delay = queue.time_until_overdue(cx.now, cx.config.gang_reserve_after);
         if delay == Some(Duration::ZERO) || self.holder.is_some() || self.doubted_at_ns.is_some() {
             cx.needs_listing = true;
+            self.is_survey_due = true;
             delay = Some(SURVEY_INTERVAL);
         }
         cx.set_timer(Timer::GangSurvey, delay);
@@ -204,6 +227,9 @@ impl GangReservation {
         workloads: &Workloads,
         cx: &mut Context,
     ) {
+        if !std::mem::take(&mut self.is_survey_due) {
+            return;
+        }
         self.verify_sites(listing, cx);
 
         let mut gangs = Vec::from_iter(self.holder.as_ref().map(|holder| holder.app.clone()));
@@ -220,6 +246,14 @@ impl GangReservation {
             let may_evict = trial.may_evict(&apps);
             let outcome = trial.find_places(&apps, &former.unwrap_or_default());
 
+            if let Some(holder) = self.holder.as_mut().filter(|holder| *holder.job() == gang.id) {
+                // The restart of one agent must not cost the resources on all other agents.
+                let was_doubted = std::mem::replace(&mut holder.is_doubted, outcome.is_err());
+                if outcome.is_err() && !was_doubted {
+                    continue;
+                }
+            }
+
             queue.set_misfit(cx.now, &gang.id, outcome.as_ref().err().cloned());
             self.review(queue, cx);
             if let Ok(places) = outcome {
@@ -231,7 +265,7 @@ impl GangReservation {
         }
     }
 
-    /// Keeps `places` for a gang, unless another gang is the holder.
+    /// Keeps `places` for a gang, unless it must wait for another holder or for the end of a pause.
     fn offer_turn(
         &mut self,
         gang: &Arc<App>,
@@ -240,10 +274,16 @@ impl GangReservation {
         queue: &RunQueue,
         cx: &mut Context,
     ) {
-        if self.holder.is_none()
+        let is_urgent = queue.is_urgent(&gang.id);
+        let has_turn = match &self.holder {
+            Some(holder) => is_urgent && !queue.is_urgent(holder.job()),
+            None => is_urgent || cx.now.reached(self.deadline_ns),
+        };
+        if has_turn
             && let Some((first, requested_at)) = queue.first(&gang.role)
             && first.id == gang.id
         {
+            self.end(cx);
             self.begin(Holder::new(gang.clone(), requested_at, cx.time()), cx);
         }
 
@@ -270,20 +310,50 @@ impl GangReservation {
         }
     }
 
-    /// Decides whether the holder gives way to one of the `waiting` apps and jobs, to an operation,
-    /// or to a guarantee.
-    pub fn review_precedence(
-        &mut self,
-        waiting: &[(&App, &OfferStatistics)],
-        operations: &Operations,
-        cx: &mut Context,
-    ) {
-        let Some(holder) = &self.holder else { return };
-        let quotas = cx.quotas.current(cx.now);
-        let gives_way = operations.await_offers()
-            || quotas.is_some_and(|quotas| holder.competes_with_guarantees(quotas))
-            || waiting.iter().any(|(app, offers)| holder.yields_to(app, offers, quotas));
+    // Precedence
 
+    /// Returns whether a holder makes reservations, unless it gives way.
+    pub fn may_reserve(&self) -> bool {
+        self.holder.as_ref().is_some_and(|holder| holder.may_reserve)
+    }
+
+    /// Returns whether a waiting app or job takes precedence over the holder.
+    pub fn yields_to(&self, app: &App, offers: &OfferStatistics, cx: &Context) -> bool {
+        let quotas = cx.quotas.current(cx.now);
+        self.holder.as_ref().is_some_and(|holder| holder.yields_to(app, offers, quotas))
+    }
+
+    /// Returns the quotas as they would be if the holder gave way.
+    pub fn relieve(&self, now: Now, quotas: &Quotas) -> Quotas {
+        let mut quotas = quotas.clone();
+        if let Some(holder) = self.holder.as_ref().filter(|holder| holder.may_reserve) {
+            quotas.release(&holder.app.role, &holder.reserved_at_most(now));
+        }
+        quotas
+    }
+
+    pub fn set_service_tasks(&mut self, tasks: Vec<WaitingTask>) {
+        if self.may_reserve() {
+            self.waiters.set_service_tasks(tasks);
+        }
+    }
+
+    /// Finds the waiting tasks that the reservation blocks.
+    pub fn judge_waiters(&mut self, listing: &Listing, cx: &Context) {
+        if self.may_reserve() {
+            self.waiters.judge(cx.now, WaiterTrial::new(listing, cx));
+        }
+    }
+
+    /// Decides whether the holder gives way to one of the scheduler's `waiting` tasks, to a
+    /// service, or to a guarantee.
+    pub fn review_precedence(&mut self, waiting: Vec<(Origin, WaitingTask)>, cx: &mut Context) {
+        let Some(holder) = self.holder.as_ref().filter(|holder| holder.may_reserve) else { return };
+        self.waiters.update(waiting, cx);
+
+        let quotas = cx.quotas.current(cx.now);
+        let gives_way = (self.waiters.advance_turns(cx.now) && !is_on(Bug::GangYieldsToNothing))
+            || quotas.is_some_and(|quotas| holder.competes_with_guarantees(quotas));
         if gives_way != self.gives_way {
             self.gives_way = gives_way;
             cx.engine.demands.revive(&holder.app.role);
@@ -314,7 +384,7 @@ impl GangReservation {
                 kept = self.shrink(role, offer, cx);
             }
             if let Some(holder) = self.holder.as_mut().filter(|holder| holder.app.role == role) {
-                holder.observe(&offer.agent().id, kept);
+                holder.observe(cx.now, &offer.agent().id, kept);
             }
         }
     }
@@ -400,7 +470,7 @@ impl GangReservation {
     /// Returns the holder, if it keeps its resources from `app`.
     fn holder_before(&self, app: &App, offers: &OfferStatistics, cx: &Context) -> Option<&Holder> {
         let holder = self.holder.as_ref().filter(|holder| *holder.job() != app.id)?;
-        (!holder.yields_to(app, offers, cx.quotas.current(cx.now))).then_some(holder)
+        (!self.yields_to(app, offers, cx)).then_some(holder)
     }
 
     // Reports
@@ -411,15 +481,21 @@ impl GangReservation {
         let agents = counted(holder.places.len() as u32, "agent");
         let end = holder.since.plus(cx.config.gang_reserve_for);
 
-        let phrase = format!("keeps resources on {agents} as they become free, until {end}");
-        Some(if self.gives_way {
-            format!("{phrase}, but gives way to other tasks that wait")
-        } else if holder.may_reserve {
-            let complete = counted(holder.complete_count() as u32, "agent");
-            format!("{phrase}; its reservation is complete on {complete}")
+        let state = if holder.app.role == UNRESERVED_ROLE {
+            "other frameworks can still take them, because the role '*' cannot reserve; give the \
+             job a role with --role"
+                .to_owned()
+        } else if !holder.may_reserve {
+            "other frameworks can still take them, because a preemptible role does not reserve; \
+             to prevent that, use a role that is not preemptible"
+                .to_owned()
+        } else if self.gives_way {
+            "its reservation gives way to a waiting task or an unmet guarantee".to_owned()
         } else {
-            phrase
-        })
+            let complete = counted(holder.complete_count() as u32, "agent");
+            format!("its reservation is complete on {complete}")
+        };
+        Some(format!("keeps resources on {agents} as they become free, until {end}; {state}"))
     }
 
     /// Describes the effect of the reservation on another waiting job.

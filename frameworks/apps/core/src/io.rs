@@ -13,7 +13,7 @@ use mezzo_types::{AgentId, FrameworkId, OfferId};
 
 use crate::{
     Claim, DeploymentId, DiskReading, Event, ImageAgents, ImageCall, ImageError, InstanceId,
-    Listing, Quotas, RequestLoad, StoredImage, Usage, VolumeId,
+    Listing, Quotas, RequestLoad, StoredImage, Usage, VolumeId, WaitingTask,
 };
 
 /// An event of the subscription. The framework needs the capabilities `PARTITION_AWARE`,
@@ -47,6 +47,8 @@ pub enum Input {
     Quotas(Quotas),
     /// The answer to [`Effect::ReadListing`].
     Listing(Arc<Listing>),
+    /// The answer to [`Effect::ReadServiceTasks`]. It is empty if no service scheduler answers.
+    ServiceTasks(Vec<WaitingTask>),
     /// The answer to [`Effect::ReadRequests`].
     Requests(PathId, RequestLoad),
     /// The answer to [`Effect::ReadUsage`], without the agents that did not answer.
@@ -207,6 +209,8 @@ pub enum Effect {
     /// Asks the master for its agents and quotas, to find room for gangs. The scheduler asks again
     /// if no [`Input::Listing`] follows.
     ReadListing,
+    /// Asks the service scheduler for its waiting tasks, to which a gang's reservation gives way.
+    ReadServiceTasks,
     /// Asks for the routers' view of an autoscaled app that is awake.
     ReadRequests(PathId),
     /// Asks agents for the counters of their tasks. The answer may follow in a later round, or

@@ -98,7 +98,7 @@ pub use error::{
 pub use event::Event;
 pub use instance::{ContainerTask, Goal, Health, Instance, InstanceId, Task};
 pub use io::{Batch, Change, Command, Effect, Input, Pull};
-pub use mezzo_toolkit::AgentProfile;
+pub use mezzo_toolkit::{AgentProfile, WaitingTask};
 pub use operations::{OperationError, OperationPlan, OperationRequest};
 pub use plan::{
     Action, ActionKind, DeploymentId, FoundImage, FoundImages, FoundSecrets, GroupTransition,

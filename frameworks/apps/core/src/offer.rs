@@ -52,6 +52,8 @@ impl Offer {
     pub fn receive(message: v1::Offer, cx: &mut Context) -> Offer {
         let mut pool = OfferPool::new(&message);
         cx.ports.resume(&mut pool, cx.now);
+        let maintenance = pool.check_maintenance(cx.now, cx.config.maintenance_lead);
+        cx.agents.set_maintenance(&pool.agent().id, maintenance.is_some());
 
         for id in cx.engine.observe_deletions(cx.now, &pool) {
             volume_deletions::save(&id, cx);

@@ -279,12 +279,6 @@ impl Operations {
         }
     }
 
-    /// Returns whether any operation waits for resources.
-    pub fn await_offers(&self) -> bool {
-        let active = self.active.iter().filter_map(|owner| self.by_owner.get(owner));
-        active.flatten().any(Operation::awaits_offers)
-    }
-
     /// Reviews one owner's schedules or operations. All apps and sets must have been reviewed.
     /// Returns false if nothing had changed.
     pub fn review(&mut self, parts: &mut Parts) -> bool {

@@ -99,6 +99,18 @@ impl Quotas {
         usages.any(|usage| usage.is_preemptible)
     }
 
+    /// Subtracts `freed` from the consumption of `role` and its ancestors.
+    pub(crate) fn release(&mut self, role: &str, freed: &Quantities) {
+        for role in role_and_ancestors(role) {
+            let Some(usage) = self.roles.get_mut(role) else { continue };
+            for (resource, freed) in freed.iter() {
+                let consumed = amount(&usage.consumed, resource).unwrap_or_default();
+                let left = consumed.saturating_sub(freed);
+                usage.consumed.insert(resource.to_string(), left.to_f64());
+            }
+        }
+    }
+
     /// Returns the quotas of `role` and its ancestors, as if these roles used only `consumed`.
     pub(crate) fn with_consumption(
         &self,

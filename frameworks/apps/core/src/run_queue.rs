@@ -14,13 +14,17 @@ use crate::queue::Need;
 use crate::trial::GangMisfit;
 use crate::workload::Workload;
 
+/// Maximum launch delay through which a run keeps its turn. A later gang would otherwise take the
+/// agents of each retry, and a longer delay would leave them idle.
+const SHORT_DELAY: Duration = Duration::from_secs(60);
+
 /// The position of a run in the queue of its role.
 type Ticket = (Timestamp, PathId);
 
 /// The runs of one gang job that have no tasks.
 pub(crate) struct WaitingRuns {
     app: Arc<App>,
-    /// The request of the run that lacks only resources, or the answer to its COMMIT.
+    /// The request of the run that lacks only resources, or that is about to try an attempt.
     due: Option<Timestamp>,
     /// The requests of the runs that wait for an earlier run of the job.
     later: Vec<Timestamp>,
@@ -28,14 +32,14 @@ pub(crate) struct WaitingRuns {
 
 impl WaitingRuns {
     /// Returns `None` unless the workload is a gang with waiting runs. A run that waits for a hold,
-    /// an image or a launch delay is not due, so it blocks no other job.
-    pub fn of(now: Now, job: &Workload, need: Option<&Need>) -> Option<WaitingRuns> {
+    /// an image or a long launch delay is not due, so it blocks no other job.
+    pub fn of(now: Now, job: &Workload, need: Option<&Need>, is_held: bool) -> Option<WaitingRuns> {
         let app = need.map_or(job.app(), |need| &need.app);
         app.gang()?;
 
-        let lacks_resources = need.is_some_and(|need| need.count > 0) && job.delay(now).is_zero();
-        let first = job.first_active_run()?;
-        let due = (lacks_resources || job.is_committing()).then_some(first.started_at);
+        let is_ready = need.is_some_and(|need| need.count > 0) && job.delay(now) <= SHORT_DELAY;
+        let is_due = is_ready || job.is_committing() || (job.awaits_teardown() && !is_held);
+        let due = is_due.then_some(job.first_active_run()?.started_at);
         let later = Vec::from_iter(job.queued_runs().map(|run| run.started_at));
         (due.is_some() || !later.is_empty()).then(|| WaitingRuns { app: app.clone(), due, later })
     }
@@ -47,9 +51,31 @@ struct Entry {
     since_ns: u64,
     /// The result of the last trial and its time, if the due run did not fit.
     misfit: Option<(GangMisfit, u64)>,
+    /// The time at which the due run's last reservation has reached its limit.
+    expired_at_ns: Option<u64>,
+    /// True if the master would evict tasks for the whole gang.
+    may_evict: bool,
 }
 
 impl Entry {
+    fn new(now: Now, runs: WaitingRuns) -> Entry {
+        Entry { runs, since_ns: now.mono_ns, misfit: None, expired_at_ns: None, may_evict: false }
+    }
+
+    /// Returns whether the gang gets its first reservation without a wait. Only the holder of the
+    /// reservation evicts, and a guarantee must not take minutes.
+    fn is_urgent(&self) -> bool {
+        self.may_evict && self.expired_at_ns.is_none()
+    }
+
+    fn time_until_overdue(&self, now: Now, limit: Duration) -> Duration {
+        if self.is_urgent() {
+            Duration::ZERO
+        } else {
+            limit.saturating_sub(now.since(self.since_ns))
+        }
+    }
+
     fn ticket(&self) -> Option<Ticket> {
         Some((self.runs.due?, self.runs.app.id.clone()))
     }
@@ -74,7 +100,7 @@ impl RunQueue {
                     Entry { runs, ..former }
                 }
                 Some(former) => Entry { runs, misfit: None, ..former },
-                None => Entry { runs, since_ns: now.mono_ns, misfit: None },
+                None => Entry::new(now, runs),
             })
         });
     }
@@ -85,11 +111,22 @@ impl RunQueue {
         self.change(id, |former| Some(Entry { misfit, ..former? }));
     }
 
-    /// Lets the wait of a job's due run begin again. The run keeps its place.
-    pub fn restart_wait(&mut self, now: Now, id: &PathId) {
+    /// Lets the other overdue gangs have their reservations before the next one of `id`. The run
+    /// keeps its place.
+    pub fn note_expiry(&mut self, now: Now, id: &PathId) {
         if let Some(entry) = self.entries.get_mut(id) {
-            entry.since_ns = now.mono_ns;
+            entry.expired_at_ns = Some(now.mono_ns);
         }
+    }
+
+    /// Stores whether a guarantee covers a gang. Returns true if that has changed.
+    pub fn set_may_evict(&mut self, id: &PathId, may_evict: bool) -> bool {
+        let Some(entry) = self.entries.get_mut(id) else { return false };
+        std::mem::replace(&mut entry.may_evict, may_evict) != may_evict
+    }
+
+    pub fn is_urgent(&self, id: &PathId) -> bool {
+        self.entries.get(id).is_some_and(Entry::is_urgent)
     }
 
     /// Replaces or removes an entry, and wakes the jobs whose turn that begins or ends.
@@ -147,10 +184,10 @@ impl RunQueue {
         self.entries.get(id).is_some_and(|entry| entry.runs.due.is_some())
     }
 
-    /// Returns the time for which a job's due run has waited, if that run gets offers.
-    pub fn waiting_time(&self, now: Now, id: &PathId) -> Option<Duration> {
+    /// Returns the time until a job's due run has waited for `limit`, if that run gets offers.
+    pub fn remaining_wait(&self, now: Now, id: &PathId, limit: Duration) -> Option<Duration> {
         let entry = self.entries.get(id).filter(|entry| self.is_unblocked(entry))?;
-        Some(now.since(entry.since_ns))
+        Some(entry.time_until_overdue(now, limit))
     }
 
     pub fn misfit(&self, id: &PathId) -> Option<&GangMisfit> {
@@ -172,17 +209,18 @@ impl RunQueue {
 
     /// Returns the time until the first gang has waited for `limit`; `None` if no run is due.
     pub fn time_until_overdue(&self, now: Now, limit: Duration) -> Option<Duration> {
-        let since_ns = self.unblocked().map(|entry| entry.since_ns).min()?;
-        Some(limit.saturating_sub(now.since(since_ns)))
+        self.unblocked().map(|entry| entry.time_until_overdue(now, limit)).min()
     }
 
-    /// Returns the gangs that have waited for `limit`, the oldest first. The gangs that did not fit
-    /// come last, and take turns.
+    /// Returns the gangs that have waited for `limit`: the urgent gangs first, and then the oldest.
+    /// The gangs whose reservations have expired take turns after those, and at last the gangs that
+    /// did not fit.
     pub fn overdue(&self, now: Now, limit: Duration) -> Vec<Arc<App>> {
-        let overdue = self.unblocked().filter(|entry| now.since(entry.since_ns) >= limit);
-        let mut overdue = Vec::from_iter(overdue);
+        let is_overdue = |entry: &&Entry| entry.time_until_overdue(now, limit).is_zero();
+        let mut overdue = Vec::from_iter(self.unblocked().filter(is_overdue));
         overdue.sort_by_key(|entry| {
-            (entry.misfit.as_ref().map(|(_, tried_at_ns)| *tried_at_ns), entry.runs.due)
+            let tried_at_ns = entry.misfit.as_ref().map(|(_, tried_at_ns)| *tried_at_ns);
+            (tried_at_ns, !entry.is_urgent(), entry.expired_at_ns, entry.runs.due)
         });
         overdue.into_iter().map(|entry| entry.runs.app.clone()).collect()
     }

@@ -189,6 +189,10 @@ impl Scheduler {
             Input::Inventory(state) => self.take_inventory(*state),
             Input::Quotas(quotas) => self.check_quotas(quotas),
             Input::Listing(listing) => self.survey_gangs(&listing),
+            Input::ServiceTasks(tasks) => {
+                self.gang_reservation.set_service_tasks(tasks);
+                self.review_precedence();
+            }
             Input::Requests(id, load) => self.apply_requests(&id, load),
             Input::Usage(usage) => self.apply_usage(&usage),
             Input::Disks(reading) => self.cx.growth.observe(now, reading, &mut self.cx.volumes),
@@ -328,7 +332,7 @@ impl Scheduler {
             let need = need.filter(|need| cx.images.view().knows_all(&need.app));
 
             let job = self.workloads.get(&id);
-            let waiting = job.and_then(|job| WaitingRuns::of(cx.now, job, need.as_ref()));
+            let waiting = job.and_then(|job| WaitingRuns::of(cx.now, job, need.as_ref(), is_held));
             self.run_queue.set(cx.now, &id, waiting);
             let need = if self.run_queue.predecessor(&id).is_some() { None } else { need };
 
@@ -364,6 +368,7 @@ impl Scheduler {
     fn survey_gangs(&mut self, listing: &Listing) {
         let Scheduler { workloads, run_queue, gang_reservation, cx, .. } = self;
         gang_reservation.survey(listing, run_queue, workloads, cx);
+        gang_reservation.judge_waiters(listing, cx);
         self.review_precedence();
         self.review_demands();
     }

@@ -13,8 +13,10 @@ mod findings;
 mod gang;
 mod listing;
 mod misfit;
+mod relief;
 mod service;
 mod step;
+mod waiter;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,16 +26,19 @@ use mezzo_types::{AgentId, NetworkMode, Quantities, Resources};
 
 pub(crate) use app_usage::AppUsage;
 use findings::{Cause, Findings};
-pub(crate) use gang::{GangMisfit, GangTrial, Places};
+pub(crate) use gang::{GangMisfit, GangTrial, Places, gang_may_evict};
 pub use listing::Listing;
 use misfit::{Closest, Misfit};
+use relief::Relief;
+pub(crate) use relief::role_of_gang;
 pub(crate) use service::Service;
 use step::{Kind, Step};
+pub(crate) use waiter::{Verdict, WaiterTrial};
 
 use crate::context::Context;
 use crate::offer::Offer;
 use crate::plan::CarryOver;
-use crate::quota::Shortage;
+use crate::quota::{Quotas, Shortage};
 use crate::sets::{Placements, VolumeSet, check_agent};
 
 /// Maximum number of times that a trial compares an app with an agent. The leader does nothing else
@@ -67,8 +72,9 @@ pub(crate) struct Trial<'a> {
     cx: &'a Context,
     placements: Placements,
     networks: BTreeMap<PathId, NetworkMode>,
-    /// The free resources of the agents that the steps have changed.
+    /// The free resources of the agents that the steps or a [`Relief`] have changed.
     free: BTreeMap<AgentId, Resources>,
+    quotas: Quotas,
     balances: BTreeMap<String, Balance>,
     /// The position of the agent at which the next search begins.
     cursor: usize,
@@ -87,12 +93,14 @@ impl<'a> Trial<'a> {
             services.iter().map(|service| (service.app.id.clone(), service.empty_placement()));
         let networks =
             services.iter().map(|service| (service.app.id.clone(), service.app.task_network()));
+        let Relief { free, quotas } = Relief::of(listing, cx);
         let mut trial = Trial {
             listing,
             cx,
             placements: placements.collect(),
             networks: networks.collect(),
-            free: BTreeMap::new(),
+            free,
+            quotas,
             balances: BTreeMap::new(),
             cursor: 0,
             checks_left: CHECKS_MAX,
@@ -221,7 +229,7 @@ impl<'a> Trial<'a> {
         }
         taken.add_all(&needed);
 
-        let quotas = &self.listing.quotas;
+        let quotas = &self.quotas;
         let wanted = Quantities::from_iter(
             needed.iter().map(|(resource, _)| (resource.clone(), taken.get(resource))),
         );
@@ -275,7 +283,7 @@ impl<'a> Trial<'a> {
 
     fn offered(&self, agent: &ListedAgent, step: &Step, pass: Pass) -> Resources {
         if pass == Pass::Empty {
-            return agent.capacity.clone();
+            return agent.capacity_for(&step.app.role);
         }
 
         let mut free = self.free.get(&agent.id).unwrap_or(&agent.free).clone();

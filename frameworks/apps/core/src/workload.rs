@@ -52,6 +52,7 @@ use failed_starts::FailedStarts;
 pub use failures::Failure;
 use failures::Failures;
 use gang_attempt::{GangAttempt, Sequel};
+pub(crate) use gang_plan::tied_groups;
 use gang_wait::GangWait;
 use instances::Instances;
 pub(crate) use launch::check_machine;
@@ -488,6 +489,15 @@ impl Workload {
         self.awaited_writer = self.find_awaited_writer(cx);
         self.forget_past_limits();
         self.time_stand_ins(cx);
+    }
+
+    /// Returns whether a gang's first active run waits only for the end of an attempt's last tasks.
+    pub fn awaits_teardown(&self) -> bool {
+        let runs = &self.record.runs;
+        let attempt = self.record.attempt.as_ref().zip(self.app().mezzo.job.as_ref());
+        attempt.is_some_and(|(attempt, job)| {
+            !attempt.is_whole(runs, &self.instances) && !attempt.fails_run(job, runs)
+        })
     }
 
     /// Stops all ranks if any rank is missing, whatever the cause, and counts the attempt when

@@ -30,6 +30,7 @@ use crate::health::{DrainedAgents, MastersBackupRecord};
 use crate::notifications::Sender;
 use crate::routers::Fleet;
 use crate::server::Node;
+use crate::service_scheduler::waiting_tasks;
 use crate::tls::Driver;
 use crate::view::Notification;
 
@@ -234,6 +235,17 @@ impl State {
                 tracing::warn!(error = %chain(error), "could not list the agents for the gangs");
             });
             listing.ok().map(Input::Listing)
+        });
+    }
+
+    pub(super) fn read_service_tasks(&mut self, term: &Term) {
+        let node = Arc::clone(&self.node);
+        let master = term.master.clone();
+        self.background.start(term, async move {
+            let tasks = waiting_tasks(&node.replica, &master).await.inspect_err(|error| {
+                tracing::warn!(error = %chain(error), "could not list the waiting nodes of services");
+            });
+            Some(Input::ServiceTasks(tasks.unwrap_or_default()))
         });
     }
 

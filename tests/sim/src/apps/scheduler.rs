@@ -15,6 +15,10 @@ use crate::invariants::Failure;
 use crate::rng::Rng;
 use crate::world::{EPOCH_NS, World};
 
+/// The times of the reservations for gangs. The defaults would make a run ten times as long.
+const GANG_RESERVE_AFTER: Duration = Duration::from_secs(60);
+pub(super) const GANG_RESERVE_FOR: Duration = Duration::from_secs(600);
+
 /// One of the two schedulers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum SchedulerId {
@@ -63,9 +67,8 @@ impl Scheduler {
             SchedulerId::Apps => {
                 let config = apps::Config {
                     preempt: true,
-                    // The defaults would make a run ten times as long.
-                    gang_reserve_after: Duration::from_secs(60),
-                    gang_reserve_for: Duration::from_secs(600),
+                    gang_reserve_after: GANG_RESERVE_AFTER,
+                    gang_reserve_for: GANG_RESERVE_FOR,
                     ..apps::Config::default()
                 };
                 let seed = [rng.draw(), rng.draw()];
@@ -194,6 +197,11 @@ fn poll_apps(core: &mut apps::Scheduler, world: &mut World) -> Option<Effect> {
                 let Some(parts) = world.leader_parts() else { continue };
                 let agents = parts.inventory().listed_agents();
                 core.handle(now, Input::Listing(apps::Listing::new(agents, quotas).into()));
+            }
+            apps::Effect::ReadServiceTasks => {
+                let tasks =
+                    world.service_scheduler().into_iter().flat_map(|own| own.waiting_tasks());
+                core.handle(now, Input::ServiceTasks(tasks.map(|(_, task)| task).collect()));
             }
             apps::Effect::ReadRequests(id) => {
                 let routed = core.instances(&id).filter(|instance| instance.is_routed()).count();

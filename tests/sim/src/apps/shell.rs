@@ -385,4 +385,11 @@ impl World {
             Scheduler::Services(_) => None,
         }
     }
+
+    pub(super) fn service_scheduler(&self) -> Option<&mezzo_services_core::Scheduler> {
+        match self.shells.get(&SchedulerId::Services)?.scheduler()? {
+            Scheduler::Apps(_) => None,
+            Scheduler::Services(core) => Some(core),
+        }
+    }
 }

@@ -2,15 +2,19 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use mezzo_apps_model::{App, PathId, Timestamp};
 use mezzo_instances::Reservation;
 use mezzo_toolkit::{Demand, Mismatch, OfferPool};
-use mezzo_types::{AgentId, Quantities, ResourceName, role_and_ancestors};
+use mezzo_types::{AgentId, Now, Quantities, ResourceName, role_and_ancestors};
 
 use crate::OfferStatistics;
 use crate::quota::{Quotas, Shortage, quantities_of};
 use crate::trial::Places;
+
+/// Time after which a reading of the quotas shows that a reservation was freed.
+const RELEASE_TIME: Duration = Duration::from_secs(3);
 
 pub(super) struct Holder {
     pub app: Arc<App>,
@@ -23,8 +27,12 @@ pub(super) struct Holder {
     pub may_reserve: bool,
     /// True if the last survey has found a guarantee for the whole gang.
     pub may_evict: bool,
+    /// True if the last survey has found no room for the gang.
+    pub is_doubted: bool,
     /// The part of each place that the last offer has shown as reserved.
     reserved: BTreeMap<AgentId, Quantities>,
+    /// The time until which the quotas may still count freed resources.
+    freeing_until_ns: u64,
 }
 
 impl Holder {
@@ -37,7 +45,9 @@ impl Holder {
             places,
             may_reserve: false,
             may_evict: false,
+            is_doubted: false,
             reserved: BTreeMap::new(),
+            freeing_until_ns: 0,
         }
     }
 
@@ -71,11 +81,28 @@ impl Holder {
         self.places.keys().filter(|agent| self.lacking(agent).is_empty()).count()
     }
 
-    /// Notes the reservation that an offer has shown.
-    pub fn observe(&mut self, agent: &AgentId, reserved: Quantities) {
-        if self.places.contains_key(agent) {
-            self.reserved.insert(agent.clone(), reserved);
+    /// Returns the most that the reservation may add to a current reading of the quotas.
+    pub fn reserved_at_most(&self, now: Now) -> Quantities {
+        let mut sum = Quantities::new();
+        for agent in self.places.keys() {
+            match self.reserved.get(agent) {
+                _ if !now.reached(self.freeing_until_ns) => sum.add_all(&self.wanted(agent)),
+                Some(reserved) => sum.add_all(reserved),
+                None => {}
+            }
         }
+        sum
+    }
+
+    /// Notes the part of an offered reservation that stays.
+    pub fn observe(&mut self, now: Now, agent: &AgentId, reserved: Quantities) {
+        if !self.places.contains_key(agent) {
+            return;
+        }
+        if self.reserved.get(agent).is_some_and(|former| !reserved.contains(former)) {
+            self.freeing_until_ns = now.plus(RELEASE_TIME);
+        }
+        self.reserved.insert(agent.clone(), reserved);
     }
 
     /// Reserves as much of the place on the offer's agent as the offer has.

@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use mezzo_types::{AgentId, Resource};
+use mezzo_types::AgentId;
 
 use crate::Listing;
 use crate::context::Context;
-use crate::reservation_id::ReservationId;
 use crate::store::{Snapshot, Table};
+use crate::trial::role_of_gang;
 
 /// The agents by role. A role gets offers while it has a site, so that a reservation is freed
 /// whenever it returns: after the gang's tasks, or with an agent that was unreachable.
@@ -78,12 +78,6 @@ impl Sites {
             }
         }
     }
-}
-
-/// Returns the role of a resource that this scheduler has reserved for a gang.
-fn role_of_gang<'a>(resource: &'a Resource, cx: &Context) -> Option<&'a str> {
-    let role = resource.reservation_role()?;
-    cx.engine.labels(&ReservationId::Gang(role.to_owned())).owns(resource).then_some(role)
 }
 
 /// The store numbers the parts of a record after `#`, which a role may contain.

@@ -358,10 +358,6 @@ impl Operation {
         }
     }
 
-    pub fn awaits_offers(&self) -> bool {
-        self.awaits_offers
-    }
-
     fn ask_for_offers(&mut self, parts: &mut Parts) {
         let role = &self.set.role;
         let mut demands = Vec::from_iter(self.steps.iter().filter_map(|step| step.demand(role)));

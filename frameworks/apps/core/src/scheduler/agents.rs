@@ -79,6 +79,7 @@ impl Scheduler {
         }
 
         self.cx.missing_agents.agent_lost(agent);
+        self.cx.agents.set_maintenance(agent, false);
         self.cx.images.note_agent(agent);
         self.sets.forget_agent(agent);
         self.queue.forget_agent(agent);

@@ -2,12 +2,15 @@
 //! those offers.
 
 use mezzo_proto::v1::scheduler::Call;
+use mezzo_toolkit::WaitingTask;
 
 use super::Scheduler;
 use crate::OfferStatistics;
+use crate::gang_reservation::{GangReservation, Origin};
 use crate::queue::Need;
 use crate::quota::{CHECK_INTERVAL, Quotas};
 use crate::timers::Timer;
+use crate::trial::gang_may_evict;
 
 impl Scheduler {
     /// Returns the calls that ask for offers before the round is stored, if a task has ended and an
@@ -68,20 +71,52 @@ impl Scheduler {
         }
     }
 
-    /// Lets a gang's reservation give way to the apps and operations that wait for resources.
+    /// Lets a gang's reservation give way to the tasks that take precedence.
     pub(super) fn review_precedence(&mut self) {
-        let waiting = self.queue.iter().filter(|(need, offers)| {
-            !need.is_delayed && (need.unplaced.is_some() || self.lacks_resources(need, offers))
-        });
-        let waiting = Vec::from_iter(waiting.map(|(need, offers)| (&*need.app, offers)));
-        self.gang_reservation.review_precedence(&waiting, &self.operations, &mut self.cx);
+        let waiting =
+            if self.gang_reservation.may_reserve() { self.preceding_tasks() } else { Vec::new() };
+        self.gang_reservation.review_precedence(waiting, &mut self.cx);
+    }
+
+    /// Returns the scheduler's waiting tasks that may use the resources that are kept for a gang.
+    fn preceding_tasks(&self) -> Vec<(Origin, WaitingTask)> {
+        let demands = &self.cx.engine.demands;
+        let shared = demands.shared_tasks().map(|(id, task)| (Origin::Storage(id.clone()), task));
+        let mut tasks = Vec::from_iter(shared);
+
+        for (id, task) in demands.tasks() {
+            match self.queue.get(id) {
+                Some((need, offers)) if self.precedes_gang(need, offers) => {
+                    let id = id.clone();
+                    let origin = Origin::Workload { id, missing: need.count, present: need.tasks };
+                    tasks.push((origin, task));
+                }
+                None if self.workloads.get(id).is_none() => {
+                    tasks.push((Origin::Storage(id.clone()), task));
+                }
+                _ => {}
+            }
+        }
+        tasks
+    }
+
+    fn precedes_gang(&self, need: &Need, offers: &OfferStatistics) -> bool {
+        !need.is_delayed
+            && (need.unplaced.is_some() || self.lacks_resources(need, offers))
+            && self.gang_reservation.yields_to(&need.app, offers, &self.cx)
     }
 
     pub(super) fn check_quotas(&mut self, quotas: Quotas) {
+        // A drain must not stop an instance for room that a gang would give up.
+        let relieved = self.gang_reservation.relieve(self.cx.now, &quotas);
         for (need, offers) in self.queue.iter().filter(|(need, _)| !need.is_delayed) {
             let id = &need.app.id;
+            if self.run_queue.set_may_evict(id, gang_may_evict(&need.app, &relieved, &self.cx)) {
+                GangReservation::await_overdue(id, &self.run_queue, &mut self.cx);
+            }
+
             let Some(workload) = self.workloads.get_mut(id) else { continue };
-            if workload.check_quotas(need, &offers.rejections, &quotas, &mut self.cx) {
+            if workload.check_quotas(need, &offers.rejections, &relieved, &mut self.cx) {
                 self.workloads.change(id, |_| ());
             }
         }

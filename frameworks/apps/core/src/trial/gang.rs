@@ -4,16 +4,16 @@ use std::collections::BTreeMap;
 
 use mezzo_apps_model::App;
 use mezzo_toolkit::{
-    AcceptedResources, Demand, ListedAgent, Mismatch, OfferPool, Operator, Placement, Rejections,
+    AcceptedResources, Demand, ListedAgent, Mismatch, OfferPool, Placement, Rejections,
 };
 use mezzo_types::{AgentId, Quantities, Resources, UNRESERVED_ROLE};
 
+use super::relief::relieve;
 use super::{AppUsage, Listing, is_available};
 use crate::context::Context;
 use crate::offer::Offer;
-use crate::quota::{Shortage, quantities_of};
-use crate::reservation_id::ReservationId;
-use crate::workload::check_machine;
+use crate::quota::{Quotas, Shortage, quantities_of};
+use crate::workload::{check_machine, tied_groups};
 
 /// The number of a gang's tasks on each agent.
 pub(crate) type Places = BTreeMap<AgentId, u32>;
@@ -81,7 +81,7 @@ impl<'a> GangTrial<'a> {
 
         let mut candidates = Vec::new();
         for agent in &self.listing.agents {
-            let offer = Offer::imagine(agent, &self.app.role, &agent.capacity);
+            let offer = Offer::imagine(agent, &self.app.role, &agent.capacity_for(&self.app.role));
             let mut mismatches = self.check_agent(&offer);
             mismatches.retain(|mismatch| !matches!(mismatch, Mismatch::Problem { .. }));
 
@@ -95,15 +95,10 @@ impl<'a> GangTrial<'a> {
         self.place(&candidates).map(drop)
     }
 
-    /// Returns whether a guarantee covers the whole gang. An eviction for a part of it would be in
-    /// vain.
+    /// Returns whether the gang may evict tasks once the other jobs of its role have ended.
     pub fn may_evict(&self, apps: &AppUsage) -> bool {
-        let role = &self.app.role;
-        let quotas = self.listing.quotas.with_consumption(role, &apps.by_role);
-        let needed = quantities_of(&self.task, self.size);
-        self.cx.config.preempt
-            && !quotas.is_preemptible(role)
-            && quotas.guarantees_against(role, UNRESERVED_ROLE, &needed)
+        let quotas = self.listing.quotas.with_consumption(&self.app.role, &apps.by_role);
+        gang_may_evict(self.app, &quotas, self.cx)
     }
 
     /// Chooses the agents on which the gang fits once only the apps that it cannot evict run there.
@@ -119,7 +114,10 @@ impl<'a> GangTrial<'a> {
         let mut candidates = Vec::new();
         for agent in agents {
             let offer = self.imagine_unreserved(agent, &agent.free);
-            let mismatches = self.check_agent(&offer);
+            let mut mismatches = self.check_agent(&offer);
+            if self.cx.agents.awaits_maintenance(&agent.id) {
+                mismatches.push(Mismatch::Maintenance);
+            }
             if !mismatches.is_empty() {
                 self.rejections.record(offer.agent(), mismatches);
                 continue;
@@ -136,12 +134,9 @@ impl<'a> GangTrial<'a> {
         self.place(&candidates)
     }
 
-    /// Returns an offer in which the reservation for gangs counts as free.
+    /// Returns an offer in which the reservations for gangs count as free.
     fn imagine_unreserved(&self, agent: &ListedAgent, resources: &Resources) -> Offer {
-        let role = &self.app.role;
-        let owner = self.cx.engine.labels(&ReservationId::Gang(role.clone()));
-        let reserved = resources.filter(|resource| owner.owns(resource));
-        Offer::imagine(agent, role, &(resources.without(&reserved) + reserved.pop_reservation()))
+        Offer::imagine(agent, &self.app.role, &relieve(resources, self.cx))
     }
 
     fn check_limits(&self, consumed: &BTreeMap<String, Quantities>) -> Result<(), GangMisfit> {
@@ -166,7 +161,7 @@ impl<'a> GangTrial<'a> {
 
     fn place(&mut self, candidates: &[Candidate]) -> Result<Places, GangMisfit> {
         let mut fitting: u32 = 0;
-        for group in self.divide(candidates) {
+        for group in tied_groups(self.app, candidates, |&member| member.free.agent()) {
             let places = self.spread(&group);
             fitting = fitting.max(places.values().sum());
             if fitting == self.size {
@@ -176,26 +171,6 @@ impl<'a> GangTrial<'a> {
 
         let causes = self.rejections.summary().unwrap_or_else(|| "no agent is active".to_owned());
         Err(GangMisfit::Agents { fitting, size: self.size, causes })
-    }
-
-    /// Returns the groups of agents that may share the gang. `CLUSTER` without a value ties all
-    /// tasks to the first task's value, so each value needs its own try.
-    fn divide<'c>(&self, candidates: &'c [Candidate]) -> Vec<Vec<&'c Candidate>> {
-        let mut ties = self.app.plain_constraints();
-        ties.retain(|constraint| *constraint.operator() == Operator::Cluster(None));
-
-        let mut positions = BTreeMap::new();
-        let mut groups: Vec<Vec<_>> = Vec::new();
-        for candidate in candidates {
-            let agent = candidate.free.agent();
-            let values = Vec::from_iter(ties.iter().map(|tie| agent.field(tie.field())));
-            let position = *positions.entry(values).or_insert_with(|| {
-                groups.push(Vec::new());
-                groups.len() - 1
-            });
-            groups[position].push(candidate);
-        }
-        groups
     }
 
     /// Places as many tasks as possible: first on free resources, then on attainable resources.
@@ -218,4 +193,14 @@ impl<'a> GangTrial<'a> {
         later.take(missing).for_each(drop);
         placement.agents().map(|agent| (agent.clone(), placement.instances_on(agent))).collect()
     }
+}
+
+/// Returns whether `app` is a gang, and a guarantee covers all its tasks. An eviction for a part of
+/// them would be in vain.
+pub(crate) fn gang_may_evict(app: &App, quotas: &Quotas, cx: &Context) -> bool {
+    let Some(gang) = app.gang() else { return false };
+    let needed = quantities_of(&app.demand(), gang.size);
+    cx.config.preempt
+        && !quotas.is_preemptible(&app.role)
+        && quotas.guarantees_against(&app.role, UNRESERVED_ROLE, &needed)
 }

@@ -110,6 +110,12 @@ impl GangAttempt {
         runs.active(self.run).is_some_and(|run| live + run.succeeded >= self.gang.size)
     }
 
+    /// Returns whether the attempt has used up the retries of its run.
+    pub fn fails_run(&self, job: &Job, runs: &Runs) -> bool {
+        let is_last = runs.active(self.run).is_some_and(|run| run.failed >= job.retries);
+        is_last && self.has_failed && !self.was_evicted
+    }
+
     /// Counts the attempt after all its tasks have ended.
     pub fn conclude(
         self,

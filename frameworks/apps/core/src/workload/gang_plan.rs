@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 
 use mezzo_apps_model::App;
 use mezzo_proto::v1::scheduler::Call;
-use mezzo_toolkit::{Allocation, Constraint, Crowding, Demand, Mismatch, Operator, Placement};
+use mezzo_toolkit::{AgentProfile, Allocation, Crowding, Demand, Mismatch, Operator, Placement};
 use mezzo_types::AgentId;
 
 use crate::offer::Offer;
@@ -64,17 +64,7 @@ impl GangPlan {
 
     /// Returns the first whole plan within a group of agents, or else the largest plan.
     fn best(app: &App, size: u32, offers: &[Offer], candidates: Vec<Candidate>) -> GangPlan {
-        let constraints = app.plain_constraints();
-
-        // With `CLUSTER`, the first rank would otherwise bind the gang to a rack that is too small.
-        let is_open = |rule: &&Constraint| *rule.operator() == Operator::Cluster(None);
-        let mut groups: BTreeMap<Vec<Option<&str>>, Vec<Candidate>> = BTreeMap::new();
-        for candidate in candidates {
-            let agent = offers[candidate.position].agent();
-            let values = constraints.iter().filter(is_open).map(|rule| agent.field(rule.field()));
-            groups.entry(values.collect()).or_default().push(candidate);
-        }
-        let mut groups = Vec::from_iter(groups.into_values());
+        let mut groups = tied_groups(app, candidates, |member| offers[member.position].agent());
         groups.sort_by_cached_key(|group| group.iter().map(|member| member.rating.penalty).max());
 
         let mut best = GangPlan::default();
@@ -172,4 +162,30 @@ pub(super) fn commit(first: &Instance, offers: &mut [Offer], used: BTreeSet<usiz
         launches.entry(offer.agent().id.clone()).or_default().extend(offer.commit());
     }
     calls::commit(first.id.to_string(), first.app.role.clone(), launches)
+}
+
+/// Divides `members` into the groups whose agents may share a gang, and keeps their order.
+///
+/// `CLUSTER` without a value ties all ranks to the first rank's value. Each value needs its own
+/// try, or the first rank could bind the gang to a rack that is too small.
+pub(crate) fn tied_groups<'a, T>(
+    app: &App,
+    members: impl IntoIterator<Item = T>,
+    agent_of: impl Fn(&T) -> &'a AgentProfile,
+) -> Vec<Vec<T>> {
+    let mut ties = app.plain_constraints();
+    ties.retain(|constraint| *constraint.operator() == Operator::Cluster(None));
+
+    let mut positions = BTreeMap::new();
+    let mut groups: Vec<Vec<T>> = Vec::new();
+    for member in members {
+        let agent = agent_of(&member);
+        let values = Vec::from_iter(ties.iter().map(|tie| agent.field(tie.field())));
+        let position = *positions.entry(values).or_insert_with(|| {
+            groups.push(Vec::new());
+            groups.len() - 1
+        });
+        groups[position].push(member);
+    }
+    groups
 }

@@ -13,6 +13,7 @@
 use std::time::Duration;
 
 use mezzo_instances::Stop;
+use mezzo_instances::deliberate_bug::{Bug, is_on};
 
 use super::Workload;
 use super::instances::Instances;
@@ -60,6 +61,7 @@ impl Workload {
     /// Stops waiting for an unreachable instance, and counts that as a failure of its task.
     pub(super) fn give_up(&mut self, id: &InstanceId, cx: &mut Context) {
         if cx.engine.check_stop(&id.app, Stop::Failed).is_ok()
+            && !is_on(Bug::AwaitsLostTasks)
             && let Some(instance) = self.instances.expunge(id, cx)
         {
             self.task_ended(&instance, "the agent is unreachable".to_owned(), false, cx);

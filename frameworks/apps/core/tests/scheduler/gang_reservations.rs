@@ -2,17 +2,29 @@
 
 use std::time::Duration;
 
-use mezzo_apps_core::{Change, Command};
+use mezzo_apps_core::{Change, Command, Config, Input, Request, Source, WaitingTask};
+use mezzo_proto::v1;
 use mezzo_proto::v1::TaskState::{TaskFailed, TaskFinished};
-use mezzo_types::Resources;
+use mezzo_toolkit::{Demand, Statement};
+use mezzo_types::{Resources, Scalar};
 use serde_json::{Value, json};
 
-use crate::gangs::{TRAIN, cluster, gang};
-use crate::run_queue::{finish, request, start_with, waits};
-use crate::world::{Records, World, app, id};
-use crate::{network, operations};
+use crate::cluster::{ClusterExt, ROLE};
+use crate::gangs::{TRAIN, gang};
+use crate::run_queue::{finish, named_gang, request, start_with, waits};
+use crate::world::{Records, World, app, by_ann, id};
+use crate::{mounts, network, operations, projects};
 
 const SMALL: &str = "/small";
+
+/// Returns a cluster in which a reservation lasts five minutes. Kept resources are offered each
+/// second, so the default of an hour would be slow.
+fn cluster(agents: usize) -> World {
+    let config = Config { gang_reserve_for: Duration::from_secs(300), ..Config::default() };
+    let mut world = World::with(agents, 0, config);
+    network::enable(&mut world);
+    world
+}
 
 /// Returns a job that replaces each of its tasks at once. A task needs half an agent.
 fn small_tasks(parallelism: u32) -> Value {
@@ -43,6 +55,23 @@ fn end_small_task(world: &mut World) {
 
 fn reserved_cpus(world: &World) -> f64 {
     world.cluster.unused_reservations().cpus().to_f64()
+}
+
+/// Returns the number of the next `seconds` in which no CPU is reserved.
+fn seconds_without_reservation(world: &mut World, seconds: usize) -> usize {
+    let mut count = 0;
+    for _ in 0..seconds {
+        world.run(1.0);
+        count += usize::from(reserved_cpus(world) == 0.0);
+    }
+    count
+}
+
+/// Returns a waiting node of a service.
+fn service_task(cpus: u32) -> WaitingTask {
+    let role = "services/db".to_owned();
+    let demand = Demand { role, cpus: Scalar::from_units(cpus), ..Demand::default() };
+    WaitingTask::new(&demand.role, &Statement::new(&demand).unwrap().into_message(false).unwrap())
 }
 
 /// Checks that neither a reservation nor its records remain.
@@ -86,7 +115,7 @@ fn gang_gets_the_resources_of_small_tasks_after_its_wait() {
     assert_eq!((world.ids(TRAIN).len(), world.ids(SMALL).len()), (2, 0));
 
     // The tasks run on the reservation, which returns long after the gang's turn.
-    world.run(7200.0);
+    world.run(600.0);
     world.fail_over();
     finish(&mut world, TRAIN);
     assert_eq!(world.ids(SMALL).len(), 4);
@@ -110,12 +139,12 @@ fn small_tasks_keep_the_resources_that_the_gang_does_not_need() {
 #[test]
 fn reservation_ends_at_its_limit_also_across_a_failover() {
     let mut world = reserving();
-    world.run(3000.0);
+    world.run(200.0);
     world.fail_over();
-    world.run(500.0);
+    world.run(70.0);
     assert_eq!((reserved_cpus(&world), world.ids(SMALL).len()), (8.0, 3));
 
-    world.run(100.0);
+    world.run(30.0);
     assert_eq!(world.ids(SMALL).len(), 4);
     assert_no_leak(&mut world);
 
@@ -135,7 +164,7 @@ fn clock_that_is_set_back_does_not_extend_a_reservation_without_bound() {
 
     world.clock_error = Duration::ZERO;
     world.fail_over();
-    world.run(3610.0);
+    world.run(310.0);
     assert_no_leak(&mut world);
 }
 
@@ -160,16 +189,145 @@ fn reservation_gives_way_to_the_replacement_of_an_instance() {
 }
 
 #[test]
-fn gang_that_gives_way_still_keeps_small_tasks_off() {
+fn reservation_ignores_tasks_that_could_not_use_it() {
     let mut world = reserving();
-    request(&mut world, app("/huge", 1, json!({"cpus": 64})));
-    world.run(5.0);
+    let misplaced = json!({"constraints": [["hostname", "LIKE", "other.*"]]});
+    let huge_job = json!({"id": "/job", "cmd": "endless", "cpus": 64, "mezzo": {"job": {"runOnDeploy": true}}});
+    world.put(&[
+        app("/huge", 1, json!({"cpus": 64})),
+        app("/large", 1, json!({"cpus": 9})),
+        app("/misplaced", 1, misplaced),
+        app("/port", 1, json!({"portDefinitions": [{"port": 80}], "requirePorts": true})),
+        huge_job,
+    ]);
+    world.service_tasks = vec![service_task(9)];
+    assert_eq!(seconds_without_reservation(&mut world, 60), 0);
+}
+
+#[test]
+fn reservation_gives_way_once_a_waiting_app_would_fit() {
+    let mut world = reserving();
+    request(&mut world, app("/large", 1, json!({"cpus": 12})));
+    world.run(30.0);
+
+    let tasks = world.tasks(SMALL, |task| (task.agent, task.id));
+    let is_alone = |agent: usize| tasks.iter().filter(|(other, _)| *other == agent).count() == 1;
+    let (_, last) = tasks.iter().find(|(agent, _)| is_alone(*agent)).unwrap();
+    world.cluster.report(last, TaskFinished);
+    world.run(11.0);
+    assert_eq!(world.ids("/large").len(), 1);
+}
+
+#[test]
+fn reservation_gives_way_to_a_service() {
+    let mut world = reserving();
+    world.service_tasks = vec![service_task(8)];
+    world.run(11.0);
     assert_eq!((reserved_cpus(&world), world.ids(SMALL).len()), (0.0, 3));
     assert!(waits(&world, TRAIN)[0].contains("gives way"));
 
-    world.change(Change::RemoveApp(id("/huge")));
-    world.run(15.0);
+    world.service_tasks.clear();
+    world.run(11.0);
     assert_eq!(reserved_cpus(&world), 8.0);
+}
+
+#[test]
+fn task_that_does_not_use_its_turns_gets_them_ever_more_rarely() {
+    let mut world = reserving();
+    world.service_tasks = vec![service_task(8)];
+    let unreserved = [110, 60, 100].map(|time| seconds_without_reservation(&mut world, time));
+    assert_eq!(unreserved, [30, 30, 0]);
+}
+
+#[test]
+fn reservation_does_not_refuse_a_release() {
+    let mut world = cluster(2);
+    for agent in &mut world.cluster.agents {
+        agent.container_policy = Some(v1::ContainerPolicy::default());
+    }
+    request(&mut world, small_tasks(1));
+    request(&mut world, gang(2, 0));
+    world.run(610.0);
+    assert_eq!(reserved_cpus(&world), 24.0);
+
+    let apps = [mounts::service("web", &[], json!({"cpus": 1}))];
+    let request = Request { must_start: true, ..by_ann(Source::File) };
+    let mut plan = world.plan(projects::file(&world, &apps), request).unwrap();
+    world.scheduler.try_out(&mut plan, &world.listing(), false, &|_| true).unwrap();
+}
+
+#[test]
+fn drain_stops_no_instance_for_the_quota_that_a_reservation_uses() {
+    let mut world = cluster(3);
+    request(&mut world, app("/web", 1, json!({"cpus": 16})));
+    request(&mut world, small_tasks(1));
+    request(&mut world, gang(2, 0));
+    world.run(610.0);
+
+    // Unlike the real master, the scripted master does not count reservations as consumption.
+    let mut quotas = world.cluster.quotas();
+    let usage = quotas.roles.get_mut(ROLE).unwrap();
+    usage.limits.insert("cpus".to_owned(), 48.0);
+    usage.consumed.insert("cpus".to_owned(), 48.0);
+
+    world.cluster.set_draining(world.tasks("/web", |task| task.agent)[0], true);
+    world.run(0.5);
+    world.deliver(Input::Quotas(quotas));
+    assert!(world.scheduler.instances(&id("/web")).all(|instance| !instance.task.stopping));
+}
+
+#[test]
+fn next_gang_gets_its_reservation_after_a_pause() {
+    let mut world = starve(cluster(2));
+    let mut other = named_gang("/other/train", 2);
+    other["role"] = json!("other");
+    request(&mut world, other);
+    let holders = |world: &World| {
+        [TRAIN, "/other/train"].map(|gang| waits(world, gang)[0].contains("1: keeps resources"))
+    };
+
+    for (seconds, expected) in [(610.0, [true, false]), (870.0, [false; 2]), (90.0, [false, true])]
+    {
+        world.run(seconds);
+        assert_eq!(holders(&world), expected);
+    }
+}
+
+#[test]
+fn guaranteed_gang_evicts_without_a_wait() {
+    let mut world = World::with(2, 0, Config { preempt: true, ..Config::default() });
+    network::enable(&mut world);
+    world.cluster.cpu_guarantee = Some(64.0);
+    let mut world = starve(world);
+    world.run(2.0);
+
+    let evicting = world.cluster.demands.iter().filter(|demand| demand.preempt());
+    assert_eq!(evicting.filter(|demand| demand.agent_id.is_some()).count(), 2);
+}
+
+#[test]
+fn reservation_outlasts_a_short_absence_of_an_agent() {
+    let mut world = reserving();
+    let full = (0..2).find(|agent| world.cluster.agents[*agent].free.cpus().is_zero()).unwrap();
+    world.cluster.set_deactivated(full, true);
+    assert_eq!(seconds_without_reservation(&mut world, 60), 0);
+
+    world.run(60.0);
+    assert_eq!(reserved_cpus(&world), 0.0);
+}
+
+#[test]
+fn holder_chooses_no_agent_in_maintenance() {
+    let mut world = starve(cluster(2));
+    world.cluster.add_agent();
+    let window = v1::Unavailability { start: v1::TimeInfo { nanoseconds: 0 }, duration: None };
+    world.cluster.agents[2].unavailability = Some(window);
+    world.run(600.0);
+
+    for _ in 0..4 {
+        end_small_task(&mut world);
+    }
+    assert_eq!(world.tasks(TRAIN, |task| task.agent), [0, 1]);
 }
 
 #[test]
@@ -217,6 +375,7 @@ fn preemptible_gang_keeps_its_part_of_the_limit_without_reserving() {
     world.cluster.cpu_limit = Some(32.0);
     request(&mut world, gang(2, 0));
     world.run(600.0);
+    assert!(world.explain(TRAIN).contains("a preemptible role does not reserve"));
 
     for left in (0..4).rev() {
         assert!(world.cluster.unused_reservations().is_empty());

@@ -6,6 +6,7 @@ use mezzo_apps_core::{Command, Error, Source};
 use mezzo_apps_model::api::RunState::{self, Active, Stopped, Succeeded};
 use mezzo_apps_model::api::StartRun;
 use mezzo_proto::v1::TaskState::{TaskFailed, TaskFinished};
+use mezzo_types::Resources;
 use serde_json::{Value, json};
 
 use crate::cluster::ClusterExt;
@@ -257,4 +258,45 @@ fn quota_limit_is_compared_with_the_whole_gang() {
     request(&mut world, gang(2, 0));
     world.run(30.0);
     assert!(world.explain(TRAIN).contains("needs 32"), "{}", world.explain(TRAIN));
+}
+
+#[test]
+fn retry_keeps_its_place_before_a_later_gang() {
+    let mut world = cluster(2);
+    request(&mut world, gang(2, 1));
+    request(&mut world, named_gang("/later", 1));
+
+    for expected in [[2, 0], [0, 1]] {
+        world.cluster.report(&world.ids(TRAIN)[0], TaskFailed);
+        world.run(5.0);
+        assert_eq!(task_counts(&world, [TRAIN, "/later"]), expected);
+    }
+}
+
+#[test]
+fn run_that_has_just_ended_is_kept() {
+    let mut world = cluster(1);
+    request(&mut world, gang(1, 0));
+    for number in 2..22 {
+        start_with(&mut world, TRAIN, &[]).unwrap();
+        world.execute(Command::StopRun(id(TRAIN), number)).unwrap();
+    }
+
+    finish(&mut world, TRAIN);
+    let numbers = Vec::from_iter(world.scheduler.runs(&id(TRAIN)).iter().map(|run| run.number));
+    assert_eq!((numbers[0], numbers[1], numbers.len()), (1, 3, 20));
+}
+
+#[test]
+fn gang_on_dynamic_reservations_of_its_role_is_accepted() {
+    let mut world = cluster(2);
+    for agent in &mut world.cluster.agents {
+        agent.free = "cpus(apps):16;mem(apps):8192".parse::<Resources>().unwrap().allocate("apps");
+    }
+    let mut definition = gang(2, 0);
+    definition["acceptedResourceRoles"] = json!(["apps"]);
+    world.put(&[definition]);
+
+    let job = world.scheduler.catalog().app(&id(TRAIN)).unwrap();
+    world.scheduler.try_gang(job, &world.listing(), &|_| true).unwrap();
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use mezzo_apps_core::{
     Change, Command, Config, Effect, Error, Event, FoundSecrets, Goal, Input, InstanceId, Listing,
-    OperationRequest, Plan, Request, Scheduler, Source, VolumeId, VolumeStanding,
+    OperationRequest, Plan, Request, Scheduler, Source, VolumeId, VolumeStanding, WaitingTask,
 };
 use mezzo_apps_model::api::{DeploymentState, Progress, StartRun};
 use mezzo_apps_model::backup::{Operation, Phase};
@@ -96,6 +96,8 @@ pub struct World {
     /// The settings of the next leader.
     pub config: Config,
     pub secrets: FoundSecrets,
+    /// The tasks for which the service scheduler waits.
+    pub service_tasks: Vec<WaitingTask>,
     random: IdSource,
 }
 
@@ -127,6 +129,7 @@ impl World {
             is_traced: false,
             config,
             secrets: FoundSecrets { agents_may_resolve: true, ..FoundSecrets::default() },
+            service_tasks: Vec::new(),
             random: IdSource::new([seed, 2]),
         };
 
@@ -609,6 +612,9 @@ impl World {
             Effect::ImageKept(task, result) => self.images.end_build(task, result),
             Effect::ReadQuotas => self.deliver(Input::Quotas(self.cluster.quotas())),
             Effect::ReadListing => self.cluster.events.push_back(Input::Listing(self.listing())),
+            Effect::ReadServiceTasks => {
+                self.cluster.events.push_back(Input::ServiceTasks(self.service_tasks.clone()));
+            }
             Effect::ReadRequests(app) => {
                 let load = self.load.read_requests(&self.cluster);
                 self.deliver(Input::Requests(app, load));

@@ -1,0 +1,44 @@
+//! The cluster as it would be without the reservations for gangs, which give way to other tasks.
+
+use std::collections::BTreeMap;
+
+use mezzo_types::{AgentId, Resource, Resources};
+
+use super::Listing;
+use crate::context::Context;
+use crate::quota::Quotas;
+use crate::reservation_id::ReservationId;
+
+/// The parts of a listing that change when the gangs free their unused reservations.
+pub(super) struct Relief {
+    /// The free resources of the agents that have such a reservation.
+    pub free: BTreeMap<AgentId, Resources>,
+    pub quotas: Quotas,
+}
+
+impl Relief {
+    /// Visits all agents.
+    pub fn of(listing: &Listing, cx: &Context) -> Relief {
+        let mut relief = Relief { free: BTreeMap::new(), quotas: listing.quotas.clone() };
+        for agent in &listing.agents {
+            for resource in agent.free.iter() {
+                let Some(role) = role_of_gang(resource, cx) else { continue };
+                relief.quotas.release(role, &Resources::from_iter([resource.clone()]).quantities());
+                relief.free.entry(agent.id.clone()).or_insert_with(|| relieve(&agent.free, cx));
+            }
+        }
+        relief
+    }
+}
+
+/// Returns `resources` as they would be if the gangs freed their reservations.
+pub(super) fn relieve(resources: &Resources, cx: &Context) -> Resources {
+    let reserved = resources.filter(|resource| role_of_gang(resource, cx).is_some());
+    resources.without(&reserved) + reserved.pop_reservation()
+}
+
+/// Returns the role of a resource that this scheduler has reserved for a gang.
+pub(crate) fn role_of_gang<'a>(resource: &'a Resource, cx: &Context) -> Option<&'a str> {
+    let role = resource.reservation_role()?;
+    cx.engine.labels(&ReservationId::Gang(role.to_owned())).owns(resource).then_some(role)
+}

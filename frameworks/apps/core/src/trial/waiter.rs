@@ -1,0 +1,75 @@
+//! Finds out whether the reservation for gangs keeps a waiting task from starting.
+
+use mezzo_toolkit::{AgentProfile, WaitingTask};
+use mezzo_types::{AgentId, Quantities, Resources, UNRESERVED_ROLE};
+
+use super::relief::{Relief, relieve};
+use super::{CHECKS_MAX, Listing, is_available};
+use crate::context::Context;
+use crate::quota::{Quotas, Shortage};
+
+/// The part that the reservation has in the wait of a task.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Verdict {
+    /// The task could not start even without the reservation.
+    Unaffected,
+    /// The task could start only without the reservation.
+    Blocked,
+    /// The listing shows no reason for the wait, or the trial has run out of checks.
+    Unexplained,
+}
+
+pub(crate) struct WaiterTrial<'a> {
+    listing: &'a Listing,
+    cx: &'a Context,
+    /// The quotas as they would be without the reservation.
+    relieved_quotas: Quotas,
+    checks_left: usize,
+}
+
+impl<'a> WaiterTrial<'a> {
+    pub fn new(listing: &'a Listing, cx: &'a Context) -> WaiterTrial<'a> {
+        let relieved_quotas = Relief::of(listing, cx).quotas;
+        WaiterTrial { listing, cx, relieved_quotas, checks_left: CHECKS_MAX }
+    }
+
+    /// Tries a task on all agents. A reservation on one agent can block a task on another agent,
+    /// because it counts against quotas.
+    pub fn judge(&mut self, task: &WaitingTask) -> Verdict {
+        let Listing { agents, quotas, .. } = self.listing;
+        let agents = match &task.agent {
+            Some(id) => self.listing.agent(&AgentId::from(id.as_str())).map(std::slice::from_ref),
+            None => Some(agents.as_slice()),
+        };
+        let suits = task.agent_test();
+        let may_evict = task.preempt
+            && quotas.guarantees_against(&task.role, UNRESERVED_ROLE, &task.quantities());
+
+        let mut verdict = Verdict::Unaffected;
+        for agent in agents.into_iter().flatten() {
+            let Some(checks_left) = self.checks_left.checked_sub(1) else {
+                return if verdict == Verdict::Blocked { verdict } else { Verdict::Unexplained };
+            };
+            self.checks_left = checks_left;
+
+            // The listing does not say which tasks the master could evict.
+            let resources = if may_evict { &agent.total } else { &agent.free };
+            if is_available(agent, self.cx)
+                && (task.agent.is_some() || !self.cx.agents.awaits_maintenance(&agent.id))
+                && fits(task, &relieve(resources, self.cx), &self.relieved_quotas)
+                && suits(&AgentProfile::of(&agent.empty_offer(&task.role)))
+            {
+                if fits(task, resources, quotas) {
+                    return Verdict::Unexplained;
+                }
+                verdict = Verdict::Blocked;
+            }
+        }
+        verdict
+    }
+}
+
+fn fits(task: &WaitingTask, resources: &Resources, quotas: &Quotas) -> bool {
+    let Some(added) = task.fit(resources) else { return false };
+    Shortage::find(quotas, &task.role, &added, &Quantities::new()).is_none()
+}
