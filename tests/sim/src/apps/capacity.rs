@@ -107,11 +107,14 @@ impl<'a> Capacity<'a> {
         quota.and_then(|quota| cpus_in(&quota.guarantees)).unwrap_or(0) - self.consumed(role)
     }
 
+    pub(super) fn limit(&self, role: &str) -> Option<i64> {
+        cpus_in(&self.world.log.registry.quotas.get(role)?.limits)
+    }
+
     /// Returns whether the role may take free CPUs of `machine` beyond its guarantee: its limit
     /// allows them, and the rest suffices for all guarantees.
     pub(super) fn may_exceed_guarantee(&self, role: &str, cpus: i64, machine: &Machine) -> bool {
-        let quotas = &self.world.log.registry.quotas;
-        let limit = quotas.get(role).and_then(|quota| cpus_in(&quota.limits));
+        let limit = self.limit(role);
         // The master rescinds only offers that fit a demand, so an idle framework may keep those of
         // other machines.
         let free = if self.world.frameworks.iter().any(|framework| framework.subscribed) {

@@ -5,16 +5,19 @@
 //!   or drained and has no retries.
 //! - `reservation-ends`: no reservation outlasts the runs.
 
+mod endings;
+
 use std::collections::BTreeMap;
 
 use mezzo_apps_core::Scheduler;
 use mezzo_apps_model::api::{Run, RunState};
 use mezzo_apps_model::{App, PathId};
+use mezzo_types::Resources;
 use serde_json::{Value, json};
 
 use super::app_api::AppApi;
-use super::capacity::{Capacity, thousandths};
-use super::definitions::{BATCH, GUARANTEED, GUEST, command, plain_app};
+use super::capacity::{Capacity, Machine, thousandths};
+use super::definitions::{BATCH, GUARANTEED, GUEST, OVERSIZED_MB, command, plain_app};
 use super::operator::{Operator, OperatorAction};
 use super::scheduler::now;
 use super::trainer::{self, GangAction, ROLES};
@@ -37,7 +40,7 @@ const LULL_NS: u64 = PARTIAL_AFTER_FAULT_MAX_NS + 10_000 * MS;
 /// Time after which an eviction or a drain has ended its tasks.
 const DISPLACEMENT_NS: u64 = 20_000 * MS;
 /// Time in which all queued runs end, even if each run must reserve its room.
-const RUNS_TIMEOUT_NS: u64 = 7_200_000 * MS;
+const RUNS_TIMEOUT_NS: u64 = 14_400_000 * MS;
 /// Time in which the scheduler returns the reservations that no run needs.
 const UNRESERVE_TIMEOUT_NS: u64 = 180_000 * MS;
 
@@ -64,6 +67,7 @@ pub const GANG_ACTIONS: &[(Action, u64, u64)] = &[
     (Action::Gang(GangAction::CutOffRank), 2, 0),
     (Action::Operator(OperatorAction::SetQuotas), 2, 1),
     (Action::Operator(OperatorAction::ClearQuotas), 3, 2),
+    (Action::Operator(OperatorAction::ChangeMaintenance), 1, 1),
     (Action::Operator(OperatorAction::Drain), 1, 1),
     (Action::Operator(OperatorAction::Reactivate), 4, 2),
     (Action::CrashScheduler, 3, 0),
@@ -83,7 +87,11 @@ pub(super) fn simulate(world: &mut World, rng: &mut Rng, faults: u64) {
     scenario.act_randomly(CALM_ACTIONS, |(_, _, weight)| *weight);
 
     scenario.expect_all_runs_to_succeed();
-    scenario.expect_no_reservations();
+    expect_no_reservations(scenario.world);
+
+    let Scenario { world, rng, mut operator, .. } = scenario;
+    endings::play(world, rng, &mut operator);
+    expect_no_reservations(world);
 }
 
 struct Scenario<'a> {
@@ -92,8 +100,6 @@ struct Scenario<'a> {
     operator: Operator,
     /// The preemptible app that takes all free CPUs, if the run has such an app.
     filler: Option<PathId>,
-    /// The jobs whose short tasks take all CPUs as they become free.
-    short_tasks: Vec<PathId>,
     /// For each gang, the number of its last run that a fault or a user may have failed.
     disturbed_runs: BTreeMap<PathId, u64>,
 }
@@ -105,20 +111,23 @@ impl<'a> Scenario<'a> {
             AppApi::call(world, |api| trainer::start_run(api, id).ok());
         }
 
-        let mut short_tasks = Vec::new();
+        // The short tasks of these jobs take all CPUs as they become free.
         for _ in 0..rng.choose(&[0, 2]) {
             let run_time_ms = rng.between(40_000, 120_000);
             let mut job = plain_app(rng, GUEST, 1.0, 1);
             job["cmd"] = command(rng, Some(run_time_ms));
             job["mezzo"] =
                 json!({"job": {"completions": 10_000, "parallelism": 8, "retries": 1000}});
-            short_tasks.push(create(world, job));
+            create(world, job);
+        }
+        if rng.chance(30) {
+            create(world, draw_hopeless_app(rng));
         }
         let filler = rng.chance(30).then(|| create(world, plain_app(rng, BATCH, 1.0, 12)));
         wait(world, START_NS);
 
         let operator = Operator::new(world);
-        Scenario { world, rng, operator, filler, short_tasks, disturbed_runs: BTreeMap::new() }
+        Scenario { world, rng, operator, filler, disturbed_runs: BTreeMap::new() }
     }
 
     fn inject_burst(&mut self, faults: u64) {
@@ -181,16 +190,13 @@ impl<'a> Scenario<'a> {
 
         // Only a reservation gets these gangs past the short tasks.
         let filler = self.filler.take();
-        self.remove(filler);
-        self.act(Action::Operator(OperatorAction::ClearQuotas));
+        remove(self.world, filler);
+        self.act(Action::Operator(OperatorAction::LimitQuotas));
         self.start_all_gangs();
-        self.expect_runs_to_end(&[GUARANTEED[0], GUARANTEED[1], GUEST]);
+        self.expect_runs_to_end(&ROLES);
 
-        // A preemptible role cannot reserve, so it may never collect the offers of an idle
-        // framework.
-        self.world.tear_down(0);
-        let short_tasks = std::mem::take(&mut self.short_tasks);
-        self.remove(short_tasks);
+        self.act(Action::Operator(OperatorAction::ClearQuotas));
+        wait(self.world, CHECK_INTERVAL_NS);
         self.expect_runs_to_end(&ROLES);
         self.check_outcomes();
     }
@@ -215,7 +221,7 @@ impl<'a> Scenario<'a> {
         self.act(Action::Operator(OperatorAction::RaiseQuotas));
         let app = create(self.world, plain_app(self.rng, GUARANTEED[0], 1.0, 8));
         wait(self.world, DISPLACEMENT_NS);
-        self.remove([app]);
+        remove(self.world, [app]);
 
         self.act(Action::Operator(OperatorAction::Drain));
         wait(self.world, DISPLACEMENT_NS);
@@ -225,16 +231,8 @@ impl<'a> Scenario<'a> {
         }
     }
 
-    fn remove(&mut self, ids: impl IntoIterator<Item = PathId>) {
-        AppApi::call(self.world, |api| {
-            for id in ids {
-                api.remove(&id).expect("the app scheduler should remove an app");
-            }
-        });
-    }
-
     fn expect_runs_to_end(&mut self, roles: &[&str]) {
-        self.expect("gang-starts", RUNS_TIMEOUT_NS, |world| {
+        expect(self.world, "gang-starts", RUNS_TIMEOUT_NS, |world| {
             let core = world.app_scheduler()?;
             let capacity = Capacity::new(world);
             let job = trainer::gangs(core).find(|job| {
@@ -264,33 +262,6 @@ impl<'a> Scenario<'a> {
         })
     }
 
-    fn expect_no_reservations(&mut self) {
-        self.expect("reservation-ends", UNRESERVE_TIMEOUT_NS, |world| {
-            Capacity::new(world).machines.iter().find_map(|machine| {
-                let reserved = machine.total.without(&machine.total.unreserved());
-                (!reserved.is_empty()).then(|| format!("{} keeps {reserved}", machine.hostname))
-            })
-        });
-    }
-
-    /// Runs until `find_fault` finds nothing. Fails the invariant `name` after `timeout_ns`.
-    fn expect(
-        &mut self,
-        name: &str,
-        timeout_ns: u64,
-        find_fault: impl Fn(&World) -> Option<String>,
-    ) {
-        let deadline_ns = self.world.now_ns + timeout_ns;
-        while !self.has_failed()
-            && let Some(detail) = find_fault(self.world)
-        {
-            if self.world.now_ns >= deadline_ns {
-                self.world.monitor.fail(name, detail);
-            }
-            wait(self.world, CHECK_INTERVAL_NS);
-        }
-    }
-
     fn has_failed(&self) -> bool {
         self.world.monitor.failure().is_some()
     }
@@ -302,12 +273,68 @@ fn create(world: &mut World, definition: Value) -> PathId {
     id
 }
 
-/// Returns whether the open machines could run the gang if they had no other tasks.
+fn remove(world: &mut World, ids: impl IntoIterator<Item = PathId>) {
+    AppApi::call(world, |api| {
+        for id in ids {
+            api.remove(&id).expect("the app scheduler should remove an app");
+        }
+    });
+}
+
+/// Runs until `find_fault` finds nothing. Fails the invariant `name` after `timeout_ns`.
+fn expect(
+    world: &mut World,
+    name: &str,
+    timeout_ns: u64,
+    find_fault: impl Fn(&World) -> Option<String>,
+) {
+    let deadline_ns = world.now_ns + timeout_ns;
+    while world.monitor.failure().is_none()
+        && let Some(detail) = find_fault(world)
+    {
+        if world.now_ns >= deadline_ns {
+            world.monitor.fail(name, detail);
+        }
+        wait(world, CHECK_INTERVAL_NS);
+    }
+}
+
+fn expect_no_reservations(world: &mut World) {
+    expect(world, "reservation-ends", UNRESERVE_TIMEOUT_NS, find_reservation);
+}
+
+fn find_reservation(world: &World) -> Option<String> {
+    Capacity::new(world).machines.iter().find_map(|machine| {
+        let reserved = gang_reservation(machine);
+        (!reserved.is_empty()).then(|| format!("{} keeps {reserved}", machine.hostname))
+    })
+}
+
+/// Returns the reservations of the roles of gangs, whose apps have no volumes in this tier.
+fn gang_reservation(machine: &Machine) -> Resources {
+    ROLES.iter().map(|role| machine.total.reserved(role)).sum()
+}
+
+/// Returns an app that fits on no agent.
+fn draw_hopeless_app(rng: &mut Rng) -> Value {
+    let role = rng.choose(&ROLES);
+    let mut app = plain_app(rng, role, 0.5, 1);
+    if rng.chance(50) {
+        app["mem"] = json!(OVERSIZED_MB);
+    } else {
+        app["constraints"] = json!([["hostname", "IS", "absent"]]);
+    }
+    app
+}
+
+/// Returns whether the role's limit and the open machines could run the gang if they had no other
+/// tasks.
 fn fits(job: &App, capacity: &Capacity) -> bool {
     let per_machine_max = if job.constraints.is_empty() { i64::MAX } else { 1 };
     let open = capacity.machines.iter().filter(|machine| machine.is_open);
     let room =
         open.map(|machine| thousandths(machine.total.cpus().to_f64()) / thousandths(job.cpus));
     let room: i64 = room.map(|tasks| tasks.min(per_machine_max)).sum();
-    job.gang().is_some_and(|gang| i64::from(gang.size) <= room)
+    let allowed = capacity.limit(&job.role).map_or(room, |limit| limit / thousandths(job.cpus));
+    job.gang().is_some_and(|gang| i64::from(gang.size) <= room.min(allowed))
 }

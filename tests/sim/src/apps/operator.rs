@@ -20,6 +20,8 @@ pub enum OperatorAction {
     ClearQuotas,
     /// Gives both roles a guarantee that their apps rarely use up.
     RaiseQuotas,
+    /// Gives both roles a limit, and no guarantee.
+    LimitQuotas,
     /// Schedules the maintenance of one machine in four minutes, or ends that maintenance.
     ChangeMaintenance,
     Drain,
@@ -59,6 +61,13 @@ impl Operator {
                 let mut quotas = empty_quotas();
                 for quota in quotas.iter_mut().filter(|quota| quota.role != BATCH) {
                     quota.guarantees = amounts(8.0, 0.0);
+                }
+                OperatorCommand::UpdateQuotas { quotas, force: true }
+            }
+            OperatorAction::LimitQuotas => {
+                let mut quotas = empty_quotas();
+                for quota in quotas.iter_mut().filter(|quota| quota.role != BATCH) {
+                    quota.limits = amounts(rng.between(2, 6) as f64, 0.0);
                 }
                 OperatorCommand::UpdateQuotas { quotas, force: true }
             }

@@ -87,8 +87,9 @@ pub(super) fn draw_gang(rng: &mut Rng, role: &str) -> Value {
     job
 }
 
-/// Returns a command that mostly outlasts the time for which a gang may run in part.
+/// Returns a command that mostly outlasts the time for which a gang may run in part, and sometimes
+/// also that time after a fault.
 fn draw_command(rng: &mut Rng) -> Value {
-    let run_time_ms = rng.between(20_000, 90_000);
+    let run_time_ms = if rng.chance(10) { 240_000 } else { rng.between(20_000, 90_000) };
     command(rng, Some(run_time_ms))
 }

@@ -130,4 +130,19 @@ mod gangs {
     fn scheduler_keeps_reservations() {
         check(Bug::KeepsGangReservations, "reservation-ends");
     }
+
+    #[test]
+    fn scheduler_awaits_lost_tasks() {
+        check(Bug::AwaitsLostTasks, "gang-whole");
+    }
+
+    #[test]
+    fn gang_yields_to_all() {
+        check(Bug::GangYieldsToAll, "reservation-holds");
+    }
+
+    #[test]
+    fn gang_yields_to_nothing() {
+        check(Bug::GangYieldsToNothing, "reservation-yields");
+    }
 }
