@@ -218,7 +218,10 @@ fn latest_tasks<'a>(status: &AppStatus, known: &'a [Task]) -> Vec<&'a Task> {
     let (mut ended, mut tasks): (Vec<_>, Vec<_>) = own.partition(|task| is_terminal(task.state()));
     let of_last_run = match (status.app.gang(), &status.last_run) {
         // The last attempt has one task for each rank.
-        (Some(gang), _) => (gang.size as usize).saturating_sub(tasks.len()),
+        (Some(gang), run) => {
+            let size = run.as_ref().map(|run| run.size).filter(|size| *size > 0);
+            (size.unwrap_or(gang.size) as usize).saturating_sub(tasks.len())
+        }
         (None, Some(run)) => (run.succeeded + run.failed) as usize,
         (None, None) => 0,
     };

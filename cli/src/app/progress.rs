@@ -331,7 +331,8 @@ fn instance_counts(status: &AppStatus) -> String {
 /// Returns a text such as `run 2: 1 of 3 succeeded, 2 running`. A gang names its attempt instead
 /// of its failures.
 fn task_counts(status: &AppStatus, run: &Run) -> String {
-    let wanted = status.app.mezzo.job.as_ref().map_or(0, |job| job.completions);
+    let completions = status.app.mezzo.job.as_ref().map_or(0, |job| job.completions);
+    let wanted = if run.size > 0 { run.size } else { completions };
     let silent = status.instances.iter().filter(|instance| instance.silent_since.is_some()).count();
     let tasks = counts([(status.instances.len() - silent, "running"), (silent, "unknown")]);
 

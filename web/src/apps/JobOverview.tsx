@@ -70,9 +70,9 @@ function Runs({ id, completions }: { id: string; completions: number }) {
     {
       title: "Completed tasks",
       from: "medium",
-      cell: ({ succeeded }) => (
-        <Meter label="Completed tasks" value={succeeded} max={completions}>
-          {succeeded} / {completions}
+      cell: ({ succeeded, size = completions }) => (
+        <Meter label="Completed tasks" value={succeeded} max={size}>
+          {succeeded} / {size}
         </Meter>
       ),
     },

@@ -507,6 +507,12 @@ impl Workload {
             self.give_up(&id, cx);
         }
 
+        let runs = &self.record.runs;
+        if self.releases.unbind_run(|number| runs.active(number).is_some_and(|run| run.attempt > 0))
+        {
+            self.save(cx);
+        }
+
         let is_whole = match &self.record.attempt {
             Some(attempt) => attempt.is_whole(&self.record.runs, &self.instances),
             // The record of the attempt was unreadable.
@@ -523,7 +529,10 @@ impl Workload {
             let sequel = attempt.conclude(job, &mut self.record.runs, &mut self.instances, cx);
             let app = &self.instances.target().app;
             match sequel {
-                Sequel::Nothing => self.gang_wait = GangWait::default(),
+                Sequel::Nothing => {
+                    self.releases.unbind_run(|_| false);
+                    self.gang_wait = GangWait::default();
+                }
                 Sequel::Retry => self.gang_wait.pause_after_failure(app, cx),
                 Sequel::Restart => self.gang_wait.pause_briefly(&app.id, cx),
             }

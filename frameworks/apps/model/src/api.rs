@@ -830,6 +830,10 @@ pub struct Run {
     #[serde(default, skip_serializing_if = "is_zero")]
     #[cfg_attr(test, ts(as = "Option<_>", optional))]
     pub attempt: u32,
+    /// Number of the tasks of a gang's attempt. It is 0 before the first attempt.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    #[cfg_attr(test, ts(as = "Option<_>", optional))]
+    pub size: u32,
     /// The names of the run's own variables.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[cfg_attr(test, ts(as = "Option<_>", optional))]

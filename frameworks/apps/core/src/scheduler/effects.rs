@@ -77,6 +77,7 @@ impl Scheduler {
                 }
 
                 effects.extend(start_of_gang(transition.old.as_deref(), app));
+                effects.extend(self.workloads.get(id).and_then(effect_on_runs));
                 effects.extend(self.effect_on_autoscaling(transition.old.as_deref(), app));
                 effects.extend(self.effects_on_plugin_volumes(transition.old.as_deref(), app));
                 if !is_carried {
@@ -262,4 +263,20 @@ fn start_of_gang(old: Option<&App>, app: &App) -> Option<String> {
     let needs_request = app.mezzo.job.as_ref().is_some_and(Job::runs_only_on_request);
     (old.is_none() && needs_request)
         .then(|| format!("`mezzo job run {}` starts a run of the gang", app.id))
+}
+
+/// Says which active runs of a gang get its new definition.
+fn effect_on_runs(job: &Workload) -> Option<String> {
+    job.app().gang()?;
+    let id = job.id();
+    let first = job.first_active_run()?.number;
+    let queued = job.queued_runs().count() as u32;
+
+    let takers = |count| format!("the change applies to {}", counted(count, "waiting run"));
+    let kept = format!("run {first} of {id} keeps the definition with which it has begun");
+    Some(match (job.definition_of_run(), queued) {
+        (Some(_), 0) => kept,
+        (Some(_), _) => format!("{kept}; {}", takers(queued)),
+        (None, _) => format!("{} of {id}", takers(queued + 1)),
+    })
 }

@@ -22,7 +22,7 @@ use crate::{Goal, Instance, InstanceId};
 #[derive(Serialize, Deserialize)]
 pub(super) struct GangAttempt {
     run: u64,
-    /// The settings at the launch. A new definition applies to the next attempt.
+    /// The settings at the launch.
     gang: Gang,
     has_failed: bool,
     /// True if the cluster has taken a task's machine or resources.
@@ -49,6 +49,7 @@ impl GangAttempt {
     ) -> (GangAttempt, GangLaunch) {
         run.attempt = run.attempt.saturating_add(1);
         run.succeeded = 0;
+        run.size = gang.size;
 
         let names = AppNames::new(&app.id, &cx.config.framework_name);
         let hosts = names.iter().flat_map(|names| (0..gang.size).map(|rank| names.instance(rank)));

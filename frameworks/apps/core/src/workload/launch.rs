@@ -112,7 +112,13 @@ impl Workload {
 
     /// Returns the size of a [waiting gang](Self::waiting_gang), or else 0.
     pub(super) fn waiting_ranks(&self) -> u32 {
-        self.waiting_gang().and(self.app().gang()).map_or(0, |gang| gang.size)
+        let app = self.definition_of_run().unwrap_or(self.app());
+        self.waiting_gang().and(app.gang()).map_or(0, |gang| gang.size)
+    }
+
+    /// Returns the definition of a gang's first active run, if that run has begun.
+    pub fn definition_of_run(&self) -> Option<&Arc<App>> {
+        self.releases.of_run(self.first_active_run()?.number)
     }
 
     /// Returns whether `mezzo.restart` forbids launches of `app`. It counts only the failures of
@@ -156,7 +162,8 @@ impl Workload {
         let retries = self.instances.count(Mark::Vacant) - self.instances.count(Mark::DelayedEmpty);
         match self.instances.target().replacement() {
             Some(app) if job.gang.is_some() => {
-                (app, if self.gang_wait.is_paused() { 0 } else { self.waiting_ranks() })
+                let count = if self.gang_wait.is_paused() { 0 } else { self.waiting_ranks() };
+                (self.definition_of_run().unwrap_or(app), count)
             }
             Some(app) if !self.record.runs.is_abandoned() => {
                 (app, self.record.runs.missing_slots(job).saturating_add(retries))
@@ -313,6 +320,7 @@ impl Workload {
         let Some(run) = self.record.runs.active_mut(number) else { return };
         let (attempt, shared) = GangAttempt::begin(run, app, gang, cx);
         self.record.attempt = Some(attempt);
+        self.releases.bind_run(number, app);
         template.gang = Some(shared);
 
         let mut used = BTreeSet::new();

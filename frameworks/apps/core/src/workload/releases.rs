@@ -30,6 +30,8 @@ pub(crate) struct Releases {
     /// The last release with new code that was launched on the stable release's data, and the
     /// number of such launches that may have started a process.
     on_data: Option<(Arc<App>, u32)>,
+    /// The number of a gang's run that has begun, and the definition of all its attempts.
+    of_run: Option<(u64, Arc<App>)>,
 }
 
 /// The stored form of [`Releases`].
@@ -50,6 +52,8 @@ pub(super) struct ReleasesRecord {
     earlier: Vec<Timestamp>,
     #[serde(skip_serializing_if = "Option::is_none")]
     on_data: Option<(Timestamp, u32)>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    of_run: Option<(u64, Timestamp)>,
 }
 
 impl Releases {
@@ -63,6 +67,7 @@ impl Releases {
             stable: None,
             earlier: Vec::new(),
             on_data: None,
+            of_run: None,
         }
     }
 
@@ -80,11 +85,16 @@ impl Releases {
             stable,
             earlier,
             on_data,
+            of_run,
         } = record;
         let newest = versions.get(id, newest)?;
         let stable = stable.map(|version| versions.get(id, version)).transpose()?;
         let on_data = match on_data {
             Some((version, launches)) => Some((versions.get(id, version)?, launches)),
+            None => None,
+        };
+        let of_run = match of_run {
+            Some((run, version)) => Some((run, versions.get(id, version)?)),
             None => None,
         };
 
@@ -97,6 +107,7 @@ impl Releases {
             stable,
             earlier,
             on_data,
+            of_run,
         };
         // Mezzo 0.2 does not store this condition.
         releases.conditions.needs_run |= releases.is_untried_migration();
@@ -113,6 +124,7 @@ impl Releases {
             stable: self.stable.as_ref().map(|stable| stable.version),
             earlier: self.earlier.clone(),
             on_data: self.on_data.as_ref().map(|(app, launches)| (app.version, *launches)),
+            of_run: self.of_run.as_ref().map(|(run, app)| (*run, app.version)),
         }
     }
 
@@ -143,12 +155,30 @@ impl Releases {
     /// Returns the definitions that can be launched without a user's request.
     pub fn launchable(&self) -> impl Iterator<Item = &Arc<App>> {
         let on_data = self.on_data.as_ref().map(|(app, _)| app);
-        [&self.newest].into_iter().chain(&self.stable).chain(on_data)
+        let of_run = self.of_run.as_ref().map(|(_, app)| app);
+        [&self.newest].into_iter().chain(&self.stable).chain(on_data).chain(of_run)
     }
 
     pub(super) fn launchable_mut(&mut self) -> impl Iterator<Item = &mut Arc<App>> {
         let on_data = self.on_data.as_mut().map(|(app, _)| app);
-        [&mut self.newest].into_iter().chain(&mut self.stable).chain(on_data)
+        let of_run = self.of_run.as_mut().map(|(_, app)| app);
+        [&mut self.newest].into_iter().chain(&mut self.stable).chain(on_data).chain(of_run)
+    }
+
+    /// Returns the definition with which a gang's run has begun. Its later attempts resume from its
+    /// checkpoints, so they need the same code and size.
+    pub(super) fn of_run(&self, number: u64) -> Option<&Arc<App>> {
+        self.of_run.as_ref().filter(|(run, _)| *run == number).map(|(_, app)| app)
+    }
+
+    pub(super) fn bind_run(&mut self, number: u64, app: &Arc<App>) {
+        self.of_run = Some((number, app.clone()));
+    }
+
+    /// Frees the definition of a run unless `is_underway` accepts that run. Returns true if the
+    /// record has changed.
+    pub(super) fn unbind_run(&mut self, is_underway: impl FnOnce(u64) -> bool) -> bool {
+        self.of_run.take_if(|(run, _)| !is_underway(*run)).is_some()
     }
 
     /// Returns whether the newest release is the stable release.

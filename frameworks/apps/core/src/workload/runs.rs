@@ -106,7 +106,8 @@ impl Runs {
         std::mem::take(&mut self.news)
     }
 
-    /// Adopts a new definition, which also applies to the remaining tasks of active runs.
+    /// Adopts a new definition, which also applies to the remaining tasks of active runs, except in
+    /// a gang.
     pub fn define(&mut self, job: &Job, is_new: bool, instances: &mut Instances, cx: &mut Context) {
         self.skip_missed(job, cx.time());
         self.end_decided(job, instances, cx);
@@ -171,6 +172,7 @@ impl Runs {
             succeeded: 0,
             failed: 0,
             attempt: 0,
+            size: 0,
             variables: Vec::new(),
             waiting: None,
         });

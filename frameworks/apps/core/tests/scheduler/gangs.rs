@@ -1,6 +1,6 @@
 //! Jobs whose tasks start together and end together.
 
-use mezzo_apps_core::{Change, Command, Config, Input};
+use mezzo_apps_core::{Change, Command, Config, Input, Request};
 use mezzo_apps_model::api::DeploymentState;
 use mezzo_apps_model::api::RunState::{self, Active, Failed, Stopped, Succeeded};
 use mezzo_proto::v1::NetworkInfo;
@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use crate::cluster::ClusterExt;
 use crate::network;
-use crate::run_queue::start_with;
+use crate::run_queue::{finish, start_with};
 use crate::world::{Records, World, app, id};
 
 pub const TRAIN: &str = "/train";
@@ -445,4 +445,30 @@ fn run_keeps_its_id_through_attempts_and_a_new_job_gets_another() {
     submit(&mut world, &[gang(2, 0)]);
     world.run(1.0);
     assert_ne!(ids(&world)[0], first[0]);
+}
+
+#[test]
+fn run_keeps_the_definition_of_its_first_attempt() {
+    let mut world = running(3, gang(2, 1));
+    start_with(&mut world, TRAIN, &[]).unwrap();
+    let plan = world.plan(world.define(&[gang(3, 1)]), Request::default()).unwrap();
+    let expected = "run 1 of /train keeps the definition with which it has begun; the change \
+        applies to 1 waiting run";
+    assert_eq!(world.scheduler.effects(&plan, false), [expected]);
+
+    // The version of the run outlasts the versions that the catalog keeps.
+    for version in 0..60 {
+        let mut definition = gang(3, 1);
+        definition["env"] = json!({"VERSION": version.to_string()});
+        world.put(&[definition]);
+    }
+    world.cluster.report(&world.ids(TRAIN)[0], TaskFailed);
+    world.run(0.5);
+    world.fail_over();
+    world.run(5.0);
+    assert_eq!(attempts(&world), ["2"; 2]);
+    assert_eq!(world.tasks(TRAIN, |task| task.env.contains_key("VERSION")), [false; 2]);
+
+    finish(&mut world, TRAIN);
+    assert_eq!(variable(&world, "VERSION"), ["59"; 3]);
 }
