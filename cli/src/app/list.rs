@@ -177,6 +177,7 @@ impl Row for Run {
     const OPTIONAL_HEADINGS: &'static [&'static str] = &["ATTEMPTS", "VARIABLES", "DETAILS"];
 
     fn cells(&self) -> Vec<String> {
+        let wait = self.waiting.as_ref().map(place);
         vec![
             self.number.to_string(),
             run_state(self),
@@ -186,7 +187,7 @@ impl Row for Run {
             self.failed.to_string(),
             if self.attempt == 0 { String::new() } else { self.attempt.to_string() },
             self.variables.join(","),
-            self.waiting.as_ref().map(place).unwrap_or_default(),
+            Vec::from_iter(self.interruption.clone().into_iter().chain(wait)).join("; "),
         ]
     }
 }

@@ -345,6 +345,10 @@ fn task_counts(status: &AppStatus, run: &Run) -> String {
     }
 }
 
+fn describe_failure(failure: &TaskFailure) -> String {
+    format!("a task failed on {}: {}", failure.host, failure.message)
+}
+
 fn counts<const N: usize>(counts: [(usize, &str); N]) -> String {
     counts
         .map(|(count, label)| if count == 0 { String::new() } else { format!(", {count} {label}") })
@@ -368,7 +372,7 @@ impl Lines {
 
     fn report(&mut self, status: &AppStatus, since: Timestamp, progress: String) {
         let failure = status.last_failure.as_ref().filter(|failure| failure.time >= since);
-        self.print_news(status, failure, progress, status.waiting.as_ref());
+        self.print_news(status, failure.map(describe_failure), progress, status.waiting.as_ref());
     }
 
     /// Like [`report`](Self::report), but leaves out the facts about the runs ahead in the queue.
@@ -376,7 +380,8 @@ impl Lines {
         let has_queue = status.app.mezzo.job.as_ref().is_some_and(Job::queues_runs);
         let is_own =
             |failure: &&TaskFailure| failure.time >= since && (run.failed > 0 || !has_queue);
-        let failure = status.last_failure.as_ref().filter(is_own);
+        let failure = (run.interruption.clone())
+            .or_else(|| status.last_failure.as_ref().filter(is_own).map(describe_failure));
 
         let (progress, waiting) = match &run.waiting {
             Some(wait) => (list::queued_run(run, wait), None),
@@ -388,7 +393,7 @@ impl Lines {
     fn print_news(
         &mut self,
         status: &AppStatus,
-        failure: Option<&TaskFailure>,
+        failure: Option<String>,
         progress: String,
         waiting: Option<&String>,
     ) {
@@ -396,8 +401,6 @@ impl Lines {
         // After a failure the reason for waiting is the launch delay, whose countdown would fill
         // the screen.
         let mut waiting = if failure.is_none() { waiting.cloned() } else { None };
-        let failure = failure
-            .map(|failure| format!("a task failed on {}: {}", failure.host, failure.message));
 
         let mut printed = self.printed.remove(id).unwrap_or_default();
         // The sentence about an unhealthy instance changes with each failed check.

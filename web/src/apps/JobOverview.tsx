@@ -108,11 +108,14 @@ function Runs({ id, completions }: { id: string; completions: number }) {
   );
 }
 
-function RunBadge({ state, waiting }: Run) {
-  if (!waiting) return <StateBadge state={state} />;
+function RunBadge({ state, waiting, interruption }: Run) {
   return (
-    <span title={waiting.reason}>
-      <Badge tone="idle">Queued, place {waiting.place}</Badge>
+    <span title={waiting?.reason ?? interruption}>
+      {waiting ? (
+        <Badge tone="idle">Queued, place {waiting.place}</Badge>
+      ) : (
+        <StateBadge state={state} />
+      )}
     </span>
   );
 }

@@ -834,6 +834,10 @@ pub struct Run {
     #[serde(default, skip_serializing_if = "is_zero")]
     #[cfg_attr(test, ts(as = "Option<_>", optional))]
     pub size: u32,
+    /// The reason why the last interrupted attempt of a gang has ended.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, ts(optional))]
+    pub interruption: Option<String>,
     /// The names of the run's own variables.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[cfg_attr(test, ts(as = "Option<_>", optional))]

@@ -63,6 +63,9 @@ impl Workload {
             Kind::Resident => "its persistent volumes are on this agent",
             _ if instance.has_task_in_room() => "the volumes of its project are on this agent",
             Kind::PerAgent => "the app has one instance per agent",
+            Kind::Job if self.app().gang().is_some() => {
+                "all tasks of the gang must stop and start again, also on other agents"
+            }
             Kind::Job => "the job's task must start again from the beginning",
             Kind::Movable if cx.engine.holds.contains(self.id()) => "the app is held",
             Kind::Movable if cx.config.disk_shortage.is_some() => {

@@ -19,6 +19,10 @@ use crate::context::Context;
 use crate::instance::Phase;
 use crate::{Goal, Instance, InstanceId};
 
+/// Maximum length of the cause of an attempt's end. The job's record has a cause for each run.
+const CAUSE_CHARS_MAX: usize = 400;
+const SHUTDOWN: &str = "its machine has shut down";
+
 #[derive(Serialize, Deserialize)]
 pub(super) struct GangAttempt {
     run: u64,
@@ -86,8 +90,16 @@ impl GangAttempt {
     ) {
         // The agent reports TASK_KILLED after a kill, whatever the exit code is.
         if status.state() != TaskState::TaskFinished {
-            self.was_evicted |=
-                is_eviction(status) || cx.engine.conditions().get(&rank.agent.id).shutting_down;
+            let is_shutting_down = cx.engine.conditions().get(&rank.agent.id).shutting_down;
+            let eviction = eviction(status).or(is_shutting_down.then_some(SHUTDOWN));
+            if let Some(cause) = eviction
+                && !self.was_evicted
+            {
+                self.was_evicted = true;
+                self.explain(rank, cause, runs);
+            } else if rank.task.is_stop_requested && !self.has_failed && !self.was_evicted {
+                self.explain(rank, "a user has killed it", runs);
+            }
             return;
         }
 
@@ -100,9 +112,30 @@ impl GangAttempt {
 
     /// Notes the failure of a rank, and stops the other ranks, so that their ends count as no
     /// further failures.
-    pub fn fail(&mut self, instances: &mut Instances, cx: &mut Context) {
+    pub fn fail(
+        &mut self,
+        rank: &Instance,
+        cause: &str,
+        runs: &mut Runs,
+        instances: &mut Instances,
+        cx: &mut Context,
+    ) {
+        if !self.has_failed && !self.was_evicted {
+            self.explain(rank, cause, runs);
+        }
         self.has_failed = true;
         stop_ranks(instances, cx);
+    }
+
+    /// Tells the run why the attempt ends.
+    fn explain(&self, rank: &Instance, cause: &str, runs: &mut Runs) {
+        let Some(run) = runs.active_mut(self.run) else { return };
+        let Instance { index, agent, .. } = rank;
+        let cause = mezzo_text::truncated(cause, CAUSE_CHARS_MAX);
+        run.interruption = Some(format!(
+            "attempt {} has lost rank {index} on {}: {cause}",
+            run.attempt, agent.hostname
+        ));
     }
 
     /// Returns whether the run goes on, and each rank has succeeded or may still succeed.
@@ -175,11 +208,26 @@ pub(super) fn awaited_rank<'a>(
     instances.iter().find(|rank| is_live(rank) && rank.task.addresses.is_empty())
 }
 
-fn is_eviction(status: &TaskStatus) -> bool {
-    match status.reason() {
-        Reason::ContainerPreempted | Reason::AgentDraining => true,
+/// Describes the wait for the last tasks of an attempt that cannot go on. Returns `None` once only
+/// a user can end that wait.
+pub(super) fn describe_teardown(instances: &Instances) -> Option<String> {
+    match instances.iter().find(|rank| rank.awaits_kill()) {
+        Some(rank) if rank.is_unreachable() => None,
+        Some(rank) => Some(format!(
+            "the last attempt ends when {} answers or counts as unreachable",
+            rank.agent.hostname
+        )),
+        None => Some("the last attempt ends when its tasks have stopped".to_owned()),
+    }
+}
+
+/// Returns the cause, if the cluster has taken a task's resources.
+fn eviction(status: &TaskStatus) -> Option<&'static str> {
+    match (status.reason(), status.state()) {
+        (Reason::ContainerPreempted, _) => Some("it was evicted"),
+        (Reason::AgentDraining, _) => Some("its agent is being drained"),
         // An answer to RECONCILE lacks the cause, and can overtake the update of an eviction.
-        Reason::Reconciliation => status.state() == TaskState::TaskGone,
-        _ => false,
+        (Reason::Reconciliation, TaskState::TaskGone) => Some("it is gone, probably evicted"),
+        _ => None,
     }
 }

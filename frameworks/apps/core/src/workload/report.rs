@@ -11,7 +11,7 @@ use mezzo_types::Now;
 
 use super::launch::is_waiting;
 use super::target::{Kind, Mark, active, is_active};
-use super::{Failure, Workload};
+use super::{Failure, Workload, gang_attempt};
 use crate::instance::Phase;
 use crate::project_volumes::PROJECT_VOLUMES_MAX;
 use crate::{Instance, InstanceId, Violation};
@@ -316,6 +316,13 @@ impl Workload {
         }
         if self.gave_up() {
             return Some(format!("gave up after {failures}{failure}"));
+        }
+
+        if let Some(attempt) = &self.record.attempt
+            && !attempt.is_whole(&self.record.runs, &self.instances)
+            && let Some(wait) = gang_attempt::describe_teardown(&self.instances)
+        {
+            return Some(wait);
         }
 
         if !self.delay(now).is_zero() {

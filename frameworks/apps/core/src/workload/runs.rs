@@ -173,6 +173,7 @@ impl Runs {
             failed: 0,
             attempt: 0,
             size: 0,
+            interruption: None,
             variables: Vec::new(),
             waiting: None,
         });

@@ -280,7 +280,8 @@ impl Workload {
             if job.gang.is_none() {
                 self.record.runs.record(job, run, succeeded, &mut self.instances, cx);
             } else if !succeeded && let Some(attempt) = &mut self.record.attempt {
-                attempt.fail(&mut self.instances, cx);
+                let cause = self.record.failures.last().map_or("", |last| &last.message);
+                attempt.fail(instance, cause, &mut self.record.runs, &mut self.instances, cx);
             }
         }
         self.save(cx);

@@ -472,3 +472,21 @@ fn run_keeps_the_definition_of_its_first_attempt() {
     finish(&mut world, TRAIN);
     assert_eq!(variable(&world, "VERSION"), ["59"; 3]);
 }
+
+#[test]
+fn run_names_the_cause_of_an_interruption_and_the_silent_agent_that_delays_it() {
+    let cause = |world: &World| world.scheduler.runs(&id(TRAIN))[0].interruption.clone().unwrap();
+    let mut world = running(2, gang(2, 1));
+    let ranks = world.ids(TRAIN);
+    world.cluster.report(&ranks[0], TaskFailed);
+    end(&mut world, &ranks[1], TaskKilled, Reason::AgentDraining);
+    world.run(1.0);
+    assert_eq!(cause(&world), "attempt 1 has lost rank 1 on host1: its agent is being drained");
+
+    world.cluster.suspect(0, true);
+    world.cluster.report(&world.ids(TRAIN)[1], TaskFailed);
+    world.run(5.0);
+    assert!(cause(&world).starts_with("attempt 2 has lost rank 1 on host1: "), "{}", cause(&world));
+    let explanation = world.explain(TRAIN);
+    assert!(explanation.contains("ends when host0 answers"), "{explanation}");
+}
