@@ -40,7 +40,7 @@ fn gang_starts_whole_and_its_runs_queue_with_their_own_variables() -> Result<()>
         ))?;
         check_contains(&created, "`mezzo job run /shop/pair`")?;
         check_contains(&ann.run("job run pair")?, "start run 1")?;
-        ann.run("job run pair -e GREETING=welcome")?;
+        check_contains(&ann.run("job run pair -e GREETING=welcome")?, "queue run 2, place 2")?;
         let list = ann.run("job ls")?;
         check_contains(&list, "run 1, place 1: ")?;
         check_contains(&list, "; 1 further run queued")?;

@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use hyper::Method;
-use mezzo_apps_model::api::{Apply, ApplyMode, Deployment, PREFIX, Restart, VolumeState};
+use mezzo_apps_model::api::{Apply, ApplyMode, Deployment, PREFIX, Restart, RunState, VolumeState};
 use mezzo_apps_model::{AppChange, AppDefinition, ChangeKind, FieldChange, PathId, Timestamp};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::builds::abbreviate_images;
 use super::client::{Client, RequestError};
-use super::{holds, progress, show, volumes};
+use super::{holds, list, progress, show, volumes};
 use crate::arguments::values::positive_duration;
 use crate::output::failure::{Failure, note};
 
@@ -197,6 +197,10 @@ pub(super) async fn remove_with(
     let mut lines = vec![format!("{id}: remove")];
     if status.deployment.is_some() {
         lines.push(format!("the running deployment of {id} ends"));
+    }
+    if let Some(run) = status.last_run.as_ref().filter(|run| run.state == RunState::Active) {
+        let queue = list::queue(&status).map(|text| format!(", with {text}")).unwrap_or_default();
+        lines.push(format!("run {} of {id} is stopped{queue}", run.number));
     }
     let volumes = volumes::of_app(client, id).await?;
     let deleted = volumes.iter().filter(|volume| volume.state != VolumeState::Kept);

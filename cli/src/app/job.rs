@@ -100,7 +100,7 @@ async fn create(client: &Client, flags: &mut Definition<JobFlags>) -> Result<(),
         return Ok(());
     }
     let run: Run = client.call(Method::POST, &format!("{PREFIX}/runs{id}"), None).await?;
-    note(&format!("--wait starts run {}", run.number));
+    note(&format!("--wait does that now, as run {}", run.number));
     flags.deploy.wait.run(progress::run(client, &id, run.number)).await
 }
 
@@ -118,8 +118,21 @@ async fn run(
     let path = format!("{PREFIX}/runs{id}");
     let run: Run = client.call(Method::POST, &path, Some(json!(request))).await?;
 
-    show::print(client, &run, &format!("{id}: start run {}\n", run.number))?;
+    let action = match &run.waiting {
+        Some(wait) if wait.place > 1 || is_behind_a_run(client, id, &run).await => {
+            format!("queue {}", list::queued_run(&run, wait))
+        }
+        _ => format!("start run {}", run.number),
+    };
+    show::print(client, &run, &format!("{id}: {action}\n"))?;
     wait.run(progress::run(client, id, run.number)).await
+}
+
+/// Tells a queued run from a run that only waits for its first offers. The run exists, so an error
+/// must not fail the command.
+async fn is_behind_a_run(client: &Client, id: &PathId, run: &Run) -> bool {
+    let current = client.status(id).await.ok().and_then(|status| status.last_run);
+    current.is_some_and(|current| current.number < run.number)
 }
 
 async fn stop(client: &Client, id: &PathId, run: Option<u64>) -> Result<(), Failure> {

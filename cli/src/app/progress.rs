@@ -221,24 +221,39 @@ pub(super) async fn instance(client: &Client, id: &PathId, index: u32) -> Result
 /// Follows a run of a job until it ends.
 pub(super) async fn run(client: &Client, id: &PathId, number: u64) -> Result<(), Failure> {
     let mut lines = Lines::new();
+    let mut has_output = false;
     let ended = watch(client, async |client| {
-        let runs: Vec<Run> = client.get(&format!("{PREFIX}/runs{id}")).await?;
+        let (runs, status) = match runs_and_status(client, id).await {
+            Err(RequestError::Refused(StatusCode::NOT_FOUND, _)) => {
+                return Ok(Some(Err("was stopped, because the job was removed")));
+            }
+            answer => answer?,
+        };
         let Some(run) = runs.iter().find(|run| run.number == number) else {
-            return Ok(Some(RunState::Stopped));
+            return Ok(Some(Err("was stopped")));
         };
 
-        let status = client.status(id).await?;
         lines.report_run(&status, run, run.started_at);
-        Ok(Some(run.state).filter(|state| *state != RunState::Active))
+        has_output = run.state != RunState::Active && !has_never_begun(&status, run);
+        Ok(match run.state {
+            RunState::Active => None,
+            RunState::Succeeded => Some(Ok(())),
+            RunState::Failed => Some(Err("failed")),
+            RunState::Stopped => Some(Err("was stopped")),
+        })
     });
 
-    let outcome = match ended.await? {
-        RunState::Succeeded | RunState::Active => return Ok(()),
-        RunState::Failed => "failed",
-        RunState::Stopped => "was stopped",
-    };
-    Err(Failure::new(format!("run {number} of {id} {outcome}"))
-        .hint(format!("`mezzo job logs {id} --run {number}` prints its output")))
+    let Err(outcome) = ended.await? else { return Ok(()) };
+    let failure = Failure::new(format!("run {number} of {id} {outcome}"));
+    let hint = format!("`mezzo job logs {id} --run {number}` prints its output");
+    Err(if has_output { failure.hint(hint) } else { failure })
+}
+
+async fn runs_and_status(
+    client: &Client,
+    id: &PathId,
+) -> Result<(Vec<Run>, AppStatus), RequestError> {
+    Ok((client.get(&format!("{PREFIX}/runs{id}")).await?, client.status(id).await?))
 }
 
 /// Calls `read` now and after each change in the scheduler, until it returns a value. Survives a
@@ -333,8 +348,9 @@ fn instance_counts(status: &AppStatus) -> String {
 fn task_counts(status: &AppStatus, run: &Run) -> String {
     let completions = status.app.mezzo.job.as_ref().map_or(0, |job| job.completions);
     let wanted = if run.size > 0 { run.size } else { completions };
-    let silent = status.instances.iter().filter(|instance| instance.silent_since.is_some()).count();
-    let tasks = counts([(status.instances.len() - silent, "running"), (silent, "unknown")]);
+    let tasks: &[_] = if has_never_begun(status, run) { &[] } else { &status.instances };
+    let silent = tasks.iter().filter(|instance| instance.silent_since.is_some()).count();
+    let tasks = counts([(tasks.len() - silent, "running"), (silent, "unknown")]);
 
     let Run { number, succeeded, failed, attempt, .. } = run;
     if *attempt > 0 {
@@ -343,6 +359,11 @@ fn task_counts(status: &AppStatus, run: &Run) -> String {
         let failures = counts([(*failed as usize, "failed")]);
         format!("run {number}: {succeeded} of {wanted} succeeded{tasks}{failures}")
     }
+}
+
+/// Returns whether a gang's run has had no attempt, so that any tasks belong to another run.
+fn has_never_begun(status: &AppStatus, run: &Run) -> bool {
+    status.app.gang().is_some() && run.attempt == 0
 }
 
 fn describe_failure(failure: &TaskFailure) -> String {

@@ -116,7 +116,8 @@ fn rebalancing(rebalance: &Rebalance) -> String {
 
 fn gang(Gang { size, until_first }: Gang) -> String {
     let end = if until_first { ", until rank 0 succeeds" } else { "" };
-    format!("{size} ranks{end}")
+    let noun = if size == 1 { "rank" } else { "ranks" };
+    format!("{size} {noun}{end}")
 }
 
 fn facts(
@@ -136,12 +137,17 @@ fn facts(
     let constraints = Vec::from_iter(app.constraints.iter().map(|words| words.join(":")));
     let last_run = last_run.as_ref().map(|run| match &run.waiting {
         Some(wait) => list::queued_run(run, wait),
+        None if run.attempt > 0 => {
+            let state = word(run.state);
+            format!("{state}, attempt {}, started {}", run.attempt, relative(run.started_at))
+        }
         None => format!("{}, started {}", word(run.state), relative(run.started_at)),
     });
     let last_failure = last_failure.as_ref().map(|failure| {
         format!("{} on {}: {}", relative(failure.time), failure.host, failure.message)
     });
     let total = app.instance_resources();
+    let retries = app.mezzo.job.as_ref().map(|job| job.retries);
 
     let mut facts = vec![
         ("Name:", Some(app.id.to_string())),
@@ -159,7 +165,9 @@ fn facts(
             "Resources:",
             Some(format!("{} CPUs, {} MB of memory, role {}", total.cpus, total.mem, app.role)),
         ),
+        ("GPUs:", (total.gpus > 0).then(|| total.gpus.to_string())),
         ("Gang:", app.gang().map(gang)),
+        ("Retries:", retries.filter(|count| *count > 0).map(|count| count.to_string())),
         ("Secrets:", Some(Vec::from_iter(secrets).join(" "))),
         ("Files:", Some(files.join(" "))),
         ("Constraints:", Some(constraints.join(" "))),

@@ -73,7 +73,11 @@ impl App {
         let mut errors = Invalid::default();
         let rule = "cannot be added or removed; remove the app with its tasks and volumes, and create it again";
         errors.require(self.mezzo.job.is_some() == old.mezzo.job.is_some(), "/mezzo/job", rule);
-        errors.require(self.gang().is_some() == old.gang().is_some(), "/mezzo/job/gang", rule);
+        errors.require(
+            self.gang().is_some() == old.gang().is_some(),
+            "/mezzo/job/gang",
+            "cannot be added or removed; remove the job, and create it again",
+        );
         errors.require(self.mezzo.instances == old.mezzo.instances, "/mezzo/instances", rule);
         errors.require(self.is_pod() == old.is_pod(), "/containers", rule);
 

@@ -47,7 +47,7 @@ impl Description {
             Command::ResetDelay(id) => one(id, "launch delay reset"),
             Command::Promote(id) => one(id, "promoted"),
             Command::Rebalance(id) => one(id, "rebalancing started"),
-            Command::StartRun(id, _) => one(id, "run started"),
+            Command::StartRun(id, _) => one(id, "run requested"),
             Command::StopRun(id, number) => one(id, &format!("run {number} stopped")),
             Command::StopRuns(id) => one(id, "runs stopped"),
             // An operation records the commands that concern it.

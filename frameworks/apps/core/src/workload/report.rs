@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use mezzo_apps_model::Timestamp;
 use mezzo_apps_model::api::{self, InstanceState, RunState};
+use mezzo_apps_model::{Job, Timestamp};
 use mezzo_journal::{Journal, Outages};
 use mezzo_proto::v1::TaskState;
 use mezzo_toolkit::Rejections;
@@ -449,6 +449,10 @@ impl Workload {
         }
         if self.has_completed() {
             return format!("completed; `mezzo app restart {}` runs it again", self.id());
+        }
+        let job = self.app().mezzo.job.as_ref();
+        if job.is_some_and(Job::runs_only_on_request) && self.runs().is_empty() {
+            return format!("has not run yet; `mezzo job run {}` starts a run", self.id());
         }
         if self.kind() == Kind::Job {
             let running = self.instances.counts().tasks - self.unknown().count() as u32;

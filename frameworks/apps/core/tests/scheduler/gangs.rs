@@ -90,7 +90,7 @@ fn definition_starts_no_run() {
     let mut world = cluster(2);
     let query = world.apply(&[gang(2, 0)]).unwrap();
     assert_eq!(world.wait(&query), DeploymentState::Succeeded);
-    assert!(world.scheduler.runs(&id(TRAIN)).is_empty());
+    assert_eq!(world.explain(TRAIN), "has not run yet; `mezzo job run /train` starts a run");
 
     start_with(&mut world, TRAIN, &[("RATE", "0.01")]).unwrap();
     assert_eq!(variable(&world, "MEZZO_JOB_RUN"), ["1"; 2]);
