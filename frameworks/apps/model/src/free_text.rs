@@ -3,7 +3,7 @@
 use mezzo_free_text::{FreeText, HIDDEN, hide_message};
 use serde_json::Value;
 
-use crate::api::{AppStatus, Deployment, Explanation};
+use crate::api::{AppStatus, Deployment, Explanation, Run};
 use crate::external_volume::DRIVER_OPTION;
 use crate::project::Release;
 use crate::{
@@ -118,11 +118,21 @@ impl FreeText for AppStatus {
     fn hide(&mut self) {
         self.app.hide();
         self.deployment.hide();
+        self.last_run.hide();
         for sentence in self.waiting.iter_mut().chain(&mut self.crash_warning) {
             hide_message(sentence);
         }
         if let Some(failure) = &mut self.last_failure {
             hide_message(&mut failure.message);
+        }
+    }
+}
+
+impl FreeText for Run {
+    fn hide(&mut self) {
+        let reason = self.waiting.as_mut().map(|wait| &mut wait.reason);
+        for sentence in self.interruption.iter_mut().chain(reason) {
+            hide_message(sentence);
         }
     }
 }

@@ -330,7 +330,9 @@ pub(super) fn pinned(state: &State, call: &Call) -> Reply {
 
 pub(super) fn runs(state: &State, call: &Call) -> Reply {
     let job = call.visible_app(state)?;
-    Ok(response::json(&state.core.run_statuses(state.now(), job, |id| call.caller.may_view(id))))
+    let mut runs = state.core.run_statuses(state.now(), job, |id| call.caller.may_view(id));
+    call.caller.values([&job.id]).apply(&mut runs);
+    Ok(response::json(&runs))
 }
 
 pub(super) fn start_run(state: &mut State, call: &mut Call) -> Reply {
