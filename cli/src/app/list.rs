@@ -178,11 +178,13 @@ impl Row for Run {
 
     fn cells(&self) -> Vec<String> {
         let wait = self.waiting.as_ref().map(place);
+        let start = self.launched_at.or(self.waiting.is_none().then_some(self.started_at));
+        let end = self.ended_at.unwrap_or_else(now);
         vec![
             self.number.to_string(),
             run_state(self),
-            relative(self.started_at),
-            age(self.ended_at.unwrap_or_else(now).since(self.started_at).as_secs_f64()),
+            or_dash(start.map(relative)),
+            or_dash(start.map(|start| age(end.since(start).as_secs_f64()))),
             self.succeeded.to_string(),
             self.failed.to_string(),
             if self.attempt == 0 { String::new() } else { self.attempt.to_string() },

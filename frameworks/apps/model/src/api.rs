@@ -820,7 +820,12 @@ pub struct Run {
     /// Counts the runs of the job, from 1.
     pub number: u64,
     pub state: RunState,
+    /// The time of the request, or the scheduled time.
     pub started_at: Timestamp,
+    /// The launch of the run's first task. The runs of Mezzo 0.2 lack it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, ts(optional))]
+    pub launched_at: Option<Timestamp>,
     pub ended_at: Option<Timestamp>,
     /// Number of tasks that have succeeded. A gang counts only its latest attempt.
     pub succeeded: u32,

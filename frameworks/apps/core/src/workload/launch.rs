@@ -705,6 +705,9 @@ impl Workload {
             prepare_new_volume(&mut self.instances, (run, index), cx);
         }
 
+        if let Some(run) = run.and_then(|number| self.record.runs.active_mut(number)) {
+            run.launched_at.get_or_insert(cx.time());
+        }
         if self.releases.note_launch(template.app) {
             self.review_stand_in(cx);
         }

@@ -168,6 +168,7 @@ impl Runs {
             number,
             state: RunState::Active,
             started_at,
+            launched_at: None,
             ended_at: None,
             succeeded: 0,
             failed: 0,
