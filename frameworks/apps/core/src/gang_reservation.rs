@@ -10,6 +10,7 @@
 //! Every offered reservation is freed unless the holder wants it, so no path needs its own cleanup.
 
 mod holder;
+mod retries;
 mod sites;
 mod waiters;
 
@@ -25,10 +26,12 @@ use mezzo_types::{AgentId, Now, Quantities, UNRESERVED_ROLE};
 use serde::{Deserialize, Serialize};
 
 use holder::Holder;
+use retries::Retries;
 use sites::Sites;
 pub(crate) use waiters::Origin;
 use waiters::Waiters;
 
+use crate::chronicle::changes;
 use crate::context::Context;
 use crate::offer::Offer;
 use crate::reservation_id::ReservationId;
@@ -49,6 +52,8 @@ const SETTLING_TIME: Duration = Duration::from_secs(30);
 const SUCCESSION_DELAY: Duration = Duration::from_secs(1);
 /// Maximum number of gangs that one survey tries. Each trial visits all agents.
 const TRIALS_MAX: usize = 16;
+/// Maximum number of jobs that the holder's explanation names.
+const NAMED_JOBS_MAX: usize = 3;
 /// The name of the holder's record.
 const RECORD: &str = "holder";
 
@@ -69,6 +74,7 @@ pub(crate) struct GangReservation {
     restored: Option<Record>,
     /// The end of the holder's time, or of the pause after the last holder.
     deadline_ns: u64,
+    retries: Retries,
     waiters: Waiters,
     gives_way: bool,
     sites: Sites,
@@ -174,17 +180,27 @@ impl GangReservation {
     /// that the holder has used, so that no succession of gangs locks the other jobs out.
     fn pause(&self, cx: &Context) -> Duration {
         let limit = cx.config.gang_reserve_for;
-        let left = Duration::from_nanos(self.deadline_ns.saturating_sub(cx.now.mono_ns));
-        let used_part = limit.saturating_sub(left).div_duration_f64(limit).min(1.0);
-        cx.config.gang_reserve_after.mul_f64(used_part)
+        let used = limit.saturating_sub(self.time_left(cx.now));
+        cx.config.gang_reserve_after.mul_f64(used.div_duration_f64(limit).min(1.0))
+    }
+
+    fn time_left(&self, now: Now) -> Duration {
+        Duration::from_nanos(self.deadline_ns.saturating_sub(now.mono_ns))
     }
 
     /// Ends a reservation that has reached its time limit.
     pub fn expire(&mut self, queue: &mut RunQueue, cx: &mut Context) {
         if let Some(holder) = &self.holder {
             queue.note_expiry(cx.now, holder.job());
+            let summary = "has not started within the time limit of its reservation";
+            changes::record_reservation(&holder.app, summary, cx);
         }
         self.end(cx);
+    }
+
+    /// Keeps the room of a gang whose attempt ends. Call this after the queue has the change.
+    pub fn note_job(&mut self, now: Now, id: &PathId, job: Option<&Workload>, queue: &RunQueue) {
+        self.retries.update(now, id, job, queue);
     }
 
     pub fn note_removed_agent(&mut self, agent: &AgentId, cx: &mut Context) {
@@ -214,7 +230,8 @@ impl GangReservation {
         if delay == Some(Duration::ZERO) || self.holder.is_some() || self.doubted_at_ns.is_some() {
             cx.needs_listing = true;
             self.is_survey_due = true;
-            delay = Some(SURVEY_INTERVAL);
+            let left = Some(self.time_left(cx.now)).filter(|left| !left.is_zero());
+            delay = Some(left.map_or(SURVEY_INTERVAL, |left| left.min(SURVEY_INTERVAL)));
         }
         cx.set_timer(Timer::GangSurvey, delay);
     }
@@ -241,7 +258,8 @@ impl GangReservation {
 
         let apps = AppUsage::of(workloads);
         for gang in gangs {
-            let former = self.holder_named(&gang.id).map(|holder| holder.places.clone());
+            let own = self.holders(cx.now).find(|holder| *holder.job() == gang.id);
+            let former = own.map(|holder| holder.places.clone());
             let Some(trial) = GangTrial::new(&gang, listing, cx) else { continue };
             let may_evict = trial.may_evict(&apps);
             let outcome = trial.find_places(&apps, &former.unwrap_or_default());
@@ -285,6 +303,9 @@ impl GangReservation {
         {
             self.end(cx);
             self.begin(Holder::new(gang.clone(), requested_at, cx.time()), cx);
+            let agents = counted(places.len() as u32, "agent");
+            let summary = format!("keeps the resources that become free on {agents} for its run");
+            changes::record_reservation(gang, &summary, cx);
         }
 
         if self.holder_named(&gang.id).is_some() {
@@ -351,9 +372,9 @@ impl GangReservation {
         let Some(holder) = self.holder.as_ref().filter(|holder| holder.may_reserve) else { return };
         self.waiters.update(waiting, cx);
 
-        let quotas = cx.quotas.current(cx.now);
+        let quotas = cx.quotas.current(cx.now).map(|quotas| self.relieve(cx.now, quotas));
         let gives_way = (self.waiters.advance_turns(cx.now) && !is_on(Bug::GangYieldsToNothing))
-            || quotas.is_some_and(|quotas| holder.competes_with_guarantees(quotas));
+            || quotas.is_some_and(|quotas| holder.competes_with_guarantees(&quotas));
         if gives_way != self.gives_way {
             self.gives_way = gives_way;
             cx.engine.demands.revive(&holder.app.role);
@@ -419,26 +440,27 @@ impl GangReservation {
         offers: &mut [Offer],
         cx: &Context,
     ) -> bool {
-        let Some(holder) = self.holder_before(app, statistics, cx) else { return true };
         let quotas = cx.quotas.current(cx.now);
-        let may_launch = quotas.is_none_or(|quotas| !holder.shares_limit_with(app, quotas));
-
-        for offer in offers {
-            let agent = &offer.agent().id;
-            if !may_launch {
+        let holders = Vec::from_iter(self.holders_before(app, statistics, cx));
+        let shares_limit = |quotas| holders.iter().any(|own| own.shares_limit_with(app, quotas));
+        if quotas.is_some_and(shares_limit) {
+            for offer in offers {
                 offer.await_next();
-            } else if holder.places.contains_key(agent) {
-                let lacking = holder.demand(&holder.lacking(agent));
-                offer.keep_place(holder.job(), &lacking);
             }
+            return false;
         }
-        may_launch
+
+        for holder in holders {
+            holder.hide(offers);
+        }
+        true
     }
 
-    pub fn reveal(&self, offers: &mut [Offer]) {
-        let Some(holder) = &self.holder else { return };
-        for offer in offers {
-            offer.open_places(holder.job());
+    pub fn reveal(&self, now: Now, offers: &mut [Offer]) {
+        for holder in self.holders(now) {
+            for offer in &mut *offers {
+                offer.open_places(holder.job());
+            }
         }
     }
 
@@ -448,6 +470,9 @@ impl GangReservation {
         // The gang's commit may be on its way.
         if workloads.get(holder.job()).and_then(Workload::waiting_gang).is_none() {
             return;
+        }
+        for retry in self.other_retries(cx.now) {
+            retry.hide(offers);
         }
 
         let reservation = reservation_of(role, cx);
@@ -467,16 +492,45 @@ impl GangReservation {
         (holder.app.role == role && holder.may_reserve && !self.gives_way).then_some(holder)
     }
 
-    /// Returns the holder, if it keeps its resources from `app`.
-    fn holder_before(&self, app: &App, offers: &OfferStatistics, cx: &Context) -> Option<&Holder> {
-        let holder = self.holder.as_ref().filter(|holder| *holder.job() != app.id)?;
-        (!self.yields_to(app, offers, cx)).then_some(holder)
+    /// Returns the holder, and the other gangs that keep their rooms for a retry.
+    fn holders(&self, now: Now) -> impl Iterator<Item = &Holder> {
+        self.holder.iter().chain(self.other_retries(now))
+    }
+
+    fn other_retries(&self, now: Now) -> impl Iterator<Item = &Holder> {
+        self.retries.holders(now).filter(|retry| self.holder_named(retry.job()).is_none())
+    }
+
+    /// Returns the gangs that keep their resources from `app`.
+    fn holders_before<'a>(
+        &'a self,
+        app: &'a App,
+        offers: &'a OfferStatistics,
+        cx: &'a Context,
+    ) -> impl Iterator<Item = &'a Holder> {
+        let quotas = cx.quotas.current(cx.now);
+        let is_preemptible = move |role| quotas.is_some_and(|quotas| quotas.is_preemptible(role));
+        let has_retry = self.retries.holders(cx.now).any(|retry| *retry.job() == app.id);
+
+        // A retry takes only its own room, and an evicted gang must not keep that room.
+        let holder = if has_retry { None } else { self.holder.as_ref() };
+        let retries = self.other_retries(cx.now);
+        let retries = retries
+            .filter(move |retry| is_preemptible(&app.role) || !is_preemptible(&retry.app.role));
+        let others = holder.into_iter().chain(retries).filter(move |other| *other.job() != app.id);
+        others.filter(move |other| !other.yields_to(app, offers, quotas))
     }
 
     // Reports
 
     /// Describes the wait of the holder.
-    pub fn describe(&self, job: &PathId, cx: &Context) -> Option<String> {
+    pub fn describe(
+        &self,
+        job: &PathId,
+        may_view: &dyn Fn(&PathId) -> bool,
+        workloads: &Workloads,
+        cx: &Context,
+    ) -> Option<String> {
         let holder = self.holder_named(job)?;
         let agents = counted(holder.places.len() as u32, "agent");
         let end = holder.since.plus(cx.config.gang_reserve_for);
@@ -493,7 +547,13 @@ impl GangReservation {
             "its reservation gives way to a waiting task or an unmet guarantee".to_owned()
         } else {
             let complete = counted(holder.complete_count() as u32, "agent");
-            format!("its reservation is complete on {complete}")
+            let mut state = format!("its reservation is complete on {complete}");
+            let jobs = holder.awaited_jobs(workloads, cx).into_iter().filter(|id| may_view(id));
+            let jobs = Vec::from_iter(jobs.take(NAMED_JOBS_MAX).map(|id| id.to_string()));
+            if !jobs.is_empty() {
+                state += &format!("; the other agents run tasks of {}", jobs.join(", "));
+            }
+            state
         };
         Some(format!("keeps resources on {agents} as they become free, until {end}; {state}"))
     }
@@ -505,7 +565,11 @@ impl GangReservation {
         offers: &OfferStatistics,
         cx: &Context,
     ) -> Option<String> {
-        let holder = self.holder_before(app, offers, cx)?;
+        let holder = self.holder.as_ref().filter(|holder| *holder.job() != app.id)?;
+        if self.yields_to(app, offers, cx) {
+            return None;
+        }
+
         let agents = counted(holder.places.len() as u32, "agent");
         let end = holder.since.plus(cx.config.gang_reserve_for);
         Some(format!("a waiting gang keeps resources on {agents}, until {end} at the latest"))

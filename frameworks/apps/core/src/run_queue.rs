@@ -16,7 +16,12 @@ use crate::workload::Workload;
 
 /// Maximum launch delay through which a run keeps its turn. A later gang would otherwise take the
 /// agents of each retry, and a longer delay would leave them idle.
-const SHORT_DELAY: Duration = Duration::from_secs(60);
+pub(crate) const SHORT_DELAY: Duration = Duration::from_secs(60);
+/// Time for which a run tries without a reservation, however old its request is. Most retries and
+/// queued runs start within that time.
+const FIRST_TRY: Duration = Duration::from_secs(10);
+/// Maximum number of times that the wait for another reservation doubles.
+const DOUBLINGS_MAX: u32 = 4;
 
 /// The position of a run in the queue of its role.
 type Ticket = (Timestamp, PathId);
@@ -47,33 +52,38 @@ impl WaitingRuns {
 
 struct Entry {
     runs: WaitingRuns,
-    /// The start of the due run's wait under this leader.
+    /// The time at which the run became due under this leader, or its last reservation expired.
     since_ns: u64,
+    /// The age of the request when the run became due.
+    age: Duration,
     /// The result of the last trial and its time, if the due run did not fit.
     misfit: Option<(GangMisfit, u64)>,
-    /// The time at which the due run's last reservation has reached its limit.
-    expired_at_ns: Option<u64>,
+    /// Number of the due run's reservations that have reached their limit.
+    expiries: u32,
     /// True if the master would evict tasks for the whole gang.
     may_evict: bool,
 }
 
 impl Entry {
     fn new(now: Now, runs: WaitingRuns) -> Entry {
-        Entry { runs, since_ns: now.mono_ns, misfit: None, expired_at_ns: None, may_evict: false }
+        let age = runs.due.map_or(Duration::ZERO, |request| Timestamp::from(now).since(request));
+        Entry { runs, since_ns: now.mono_ns, age, misfit: None, expiries: 0, may_evict: false }
     }
 
     /// Returns whether the gang gets its first reservation without a wait. Only the holder of the
     /// reservation evicts, and a guarantee must not take minutes.
     fn is_urgent(&self) -> bool {
-        self.may_evict && self.expired_at_ns.is_none()
+        self.may_evict && self.expiries == 0
     }
 
     fn time_until_overdue(&self, now: Now, limit: Duration) -> Duration {
-        if self.is_urgent() {
-            Duration::ZERO
-        } else {
-            limit.saturating_sub(now.since(self.since_ns))
-        }
+        let wait = match self.expiries {
+            0 if self.may_evict => Duration::ZERO,
+            0 => limit.saturating_sub(self.age).max(FIRST_TRY.min(limit)),
+            // A task that has outlasted one reservation may well outlast the next.
+            count => limit.saturating_mul(1 << (count - 1).min(DOUBLINGS_MAX)),
+        };
+        wait.saturating_sub(now.since(self.since_ns))
     }
 
     fn ticket(&self) -> Option<Ticket> {
@@ -111,11 +121,11 @@ impl RunQueue {
         self.change(id, |former| Some(Entry { misfit, ..former? }));
     }
 
-    /// Lets the other overdue gangs have their reservations before the next one of `id`. The run
-    /// keeps its place.
+    /// Lets the wait of a job's due run begin again. The run keeps its place in its role.
     pub fn note_expiry(&mut self, now: Now, id: &PathId) {
         if let Some(entry) = self.entries.get_mut(id) {
-            entry.expired_at_ns = Some(now.mono_ns);
+            entry.since_ns = now.mono_ns;
+            entry.expiries += 1;
         }
     }
 
@@ -181,7 +191,13 @@ impl RunQueue {
     }
 
     pub fn is_due(&self, id: &PathId) -> bool {
-        self.entries.get(id).is_some_and(|entry| entry.runs.due.is_some())
+        self.due_app(id).is_some()
+    }
+
+    /// Returns the definition of a job's due run.
+    pub fn due_app(&self, id: &PathId) -> Option<&Arc<App>> {
+        let runs = &self.entries.get(id)?.runs;
+        runs.due.and(Some(&runs.app))
     }
 
     /// Returns the time until a job's due run has waited for `limit`, if that run gets offers.
@@ -213,14 +229,14 @@ impl RunQueue {
     }
 
     /// Returns the gangs that have waited for `limit`: the urgent gangs first, and then the oldest.
-    /// The gangs whose reservations have expired take turns after those, and at last the gangs that
+    /// The gangs whose reservations have expired follow, and at last the gangs that
     /// did not fit.
     pub fn overdue(&self, now: Now, limit: Duration) -> Vec<Arc<App>> {
         let is_overdue = |entry: &&Entry| entry.time_until_overdue(now, limit).is_zero();
         let mut overdue = Vec::from_iter(self.unblocked().filter(is_overdue));
         overdue.sort_by_key(|entry| {
             let tried_at_ns = entry.misfit.as_ref().map(|(_, tried_at_ns)| *tried_at_ns);
-            (tried_at_ns, !entry.is_urgent(), entry.expired_at_ns, entry.runs.due)
+            (tried_at_ns, !entry.is_urgent(), entry.expiries, entry.runs.due)
         });
         overdue.into_iter().map(|entry| entry.runs.app.clone()).collect()
     }

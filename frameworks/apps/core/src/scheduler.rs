@@ -334,6 +334,7 @@ impl Scheduler {
             let job = self.workloads.get(&id);
             let waiting = job.and_then(|job| WaitingRuns::of(cx.now, job, need.as_ref(), is_held));
             self.run_queue.set(cx.now, &id, waiting);
+            self.gang_reservation.note_job(cx.now, &id, job, &self.run_queue);
             let need = if self.run_queue.predecessor(&id).is_some() { None } else { need };
 
             cx.writers.set_awaited(&id, self.workloads.get(&id).and_then(Workload::awaited_writer));
@@ -603,7 +604,7 @@ impl Scheduler {
                     workloads.change(&need.app.id, |workload| {
                         workload.launch(need, enforce_role, &mut offers, statistics, cx);
                     });
-                    gang_reservation.reveal(&mut offers);
+                    gang_reservation.reveal(cx.now, &mut offers);
                 }
             });
             gang_reservation.enlarge(&role, &mut offers, workloads, cx);

@@ -11,6 +11,7 @@
 mod app_usage;
 mod findings;
 mod gang;
+mod gang_misfit;
 mod listing;
 mod misfit;
 mod relief;
@@ -26,7 +27,8 @@ use mezzo_types::{AgentId, NetworkMode, Quantities, Resources};
 
 pub(crate) use app_usage::AppUsage;
 use findings::{Cause, Findings};
-pub(crate) use gang::{GangMisfit, GangTrial, Places, gang_may_evict};
+pub(crate) use gang::{GangTrial, Places, gang_may_evict};
+pub(crate) use gang_misfit::GangMisfit;
 pub use listing::Listing;
 use misfit::{Closest, Misfit};
 use relief::Relief;

@@ -244,8 +244,8 @@ impl App {
     /// Returns the host paths that the agent must allow, each with `true` if it is read-only.
     /// Marathon's definitions are placed without regard to their host paths.
     pub fn required_host_paths(&self) -> impl Iterator<Item = (&str, bool)> {
-        let is_from_compose = self.labels.contains_key(COMPOSE_SERVICE_LABEL);
-        let volumes = if is_from_compose { self.volumes() } else { &[] };
+        let is_checked = self.labels.contains_key(COMPOSE_SERVICE_LABEL) || self.gang().is_some();
+        let volumes = if is_checked { self.volumes() } else { &[] };
         volumes.iter().filter_map(|volume| {
             let path = volume.host_path.as_deref().filter(|path| path.starts_with('/'))?;
             Some((path, volume.mode == Some(VolumeMode::Ro)))
@@ -255,7 +255,9 @@ impl App {
     /// Returns the settings of the container that the agent must allow. Marathon's definitions and
     /// the services of Mezzo 0.2 are placed without regard to these settings.
     pub fn container_needs(&self) -> Vec<mezzo_types::ContainerNeed> {
-        if !self.labels.contains_key(COMPOSE_SERVICE_LABEL) || self.mezzo.image_volumes.is_none() {
+        let is_service =
+            self.labels.contains_key(COMPOSE_SERVICE_LABEL) && self.mezzo.image_volumes.is_some();
+        if !is_service && self.gang().is_none() {
             return Vec::new();
         }
 

@@ -152,3 +152,9 @@ fn describe_settings(old: &App, new: &App) -> String {
 
     if phrases.is_empty() { "settings changed".to_owned() } else { phrases.join(" and ") }
 }
+
+/// Records the begin or the expiry of a gang's reservation, which keeps resources idle.
+pub(crate) fn record_reservation(gang: &App, summary: &str, cx: &mut Context) {
+    let note = Note::new(subject_of(gang), Kind::Change, summary);
+    cx.journal.record(cx.now, note.hint(format!("mezzo job explain {}", gang.id)));
+}

@@ -1,6 +1,6 @@
 //! The gang for which resources are kept, and the resources that it has so far.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,8 +10,11 @@ use mezzo_toolkit::{Demand, Mismatch, OfferPool};
 use mezzo_types::{AgentId, Now, Quantities, ResourceName, role_and_ancestors};
 
 use crate::OfferStatistics;
+use crate::context::Context;
+use crate::offer::Offer;
 use crate::quota::{Quotas, Shortage, quantities_of};
 use crate::trial::Places;
+use crate::workloads::Workloads;
 
 /// Time after which a reading of the quotas shows that a reservation was freed.
 const RELEASE_TIME: Duration = Duration::from_secs(3);
@@ -105,6 +108,23 @@ impl Holder {
         self.reserved.insert(agent.clone(), reserved);
     }
 
+    /// Returns the jobs that have tasks on the agents whose places are not complete.
+    pub fn awaited_jobs(&self, workloads: &Workloads, cx: &Context) -> BTreeSet<PathId> {
+        let open = self.places.keys().filter(|agent| !self.lacking(agent).is_empty());
+        let apps = open.flat_map(|agent| cx.agents.instances(agent)).map(|instance| instance.app);
+        let is_job =
+            |id: &PathId| workloads.get(id).is_some_and(|own| own.app().mezzo.job.is_some());
+        apps.filter(is_job).collect()
+    }
+
+    /// Hides the part of each place that is not reserved.
+    pub fn hide(&self, offers: &mut [Offer]) {
+        for offer in offers.iter_mut().filter(|offer| self.places.contains_key(&offer.agent().id)) {
+            let lacking = self.demand(&self.lacking(&offer.agent().id));
+            offer.keep_place(self.job(), &lacking);
+        }
+    }
+
     /// Reserves as much of the place on the offer's agent as the offer has.
     pub fn reserve(&self, reservation: &Reservation, offer: &mut OfferPool) {
         let mut wanted = self.wanted(&offer.agent().id);
@@ -165,9 +185,10 @@ impl Holder {
         })
     }
 
-    /// Returns whether unmet guarantees exceed the free part of a resource that the gang needs.
+    /// Returns whether the gang needs more than its own guarantee of a resource that the unmet
+    /// guarantees lack. `quotas` must not count the reservation.
     pub fn competes_with_guarantees(&self, quotas: &Quotas) -> bool {
-        let task = self.app.demand().quantities();
-        task.iter().any(|(name, _)| quotas.deficit.contains_key(name.as_str()))
+        let needed = quantities_of(&self.app.demand(), self.places.values().sum());
+        quotas.withheld(&self.app.role, &needed, &Quantities::new()).is_some()
     }
 }

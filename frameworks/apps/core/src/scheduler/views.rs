@@ -211,7 +211,7 @@ impl Scheduler {
             );
         }
 
-        (self.gang_reservation.describe(id, &self.cx))
+        (self.gang_reservation.describe(id, may_view, &self.workloads, &self.cx))
             .or_else(|| gang.obstacle(now, self.queue.rejections(id)))
             .unwrap_or_else(|| "waits for resources".to_owned())
     }

@@ -8,8 +8,9 @@ use mezzo_toolkit::{
 };
 use mezzo_types::{AgentId, Quantities, Resources, UNRESERVED_ROLE};
 
+use super::gang_misfit::{GangMisfit, Shortfall};
 use super::relief::relieve;
-use super::{AppUsage, Listing, is_available};
+use super::{AppUsage, Listing, UNAVAILABLE, is_available};
 use crate::context::Context;
 use crate::offer::Offer;
 use crate::quota::{Quotas, Shortage, quantities_of};
@@ -17,34 +18,6 @@ use crate::workload::{check_machine, tied_groups};
 
 /// The number of a gang's tasks on each agent.
 pub(crate) type Places = BTreeMap<AgentId, u32>;
-
-/// The reason why a gang cannot start, however long it waits.
-#[derive(Clone, Debug, thiserror::Error)]
-pub(crate) enum GangMisfit {
-    #[error("only {fitting} of its {size} tasks fit: {causes}")]
-    Agents { fitting: u32, size: u32, causes: String },
-    #[error("{0}")]
-    Quota(Shortage),
-}
-
-impl GangMisfit {
-    /// Describes the misfit without the quotas of the roles that the caller may not view.
-    pub fn describe(&self, may_view_role: &dyn Fn(&str) -> bool) -> String {
-        match self {
-            GangMisfit::Agents { .. } => self.to_string(),
-            GangMisfit::Quota(shortage) => shortage.describe(may_view_role),
-        }
-    }
-
-    pub fn remedy(&self) -> &'static str {
-        match self {
-            GangMisfit::Agents { .. } => "ask for fewer or smaller tasks, or add agents",
-            GangMisfit::Quota(_) => {
-                "ask for fewer or smaller tasks, or have the limit raised with `mezzo quota set`"
-            }
-        }
-    }
-}
 
 /// An agent that suits the gang, given room and a place within the constraints.
 struct Candidate {
@@ -60,7 +33,10 @@ pub(crate) struct GangTrial<'a> {
     task: Demand,
     listing: &'a Listing,
     cx: &'a Context,
+    /// The agents that take no task.
     rejections: Rejections,
+    /// The host names of the agents on which apps take the room of a task.
+    occupied: Vec<String>,
 }
 
 impl<'a> GangTrial<'a> {
@@ -68,7 +44,15 @@ impl<'a> GangTrial<'a> {
     pub fn new(app: &'a App, listing: &'a Listing, cx: &'a Context) -> Option<GangTrial<'a>> {
         let size = app.gang()?.size;
         let rejections = Rejections::default();
-        Some(GangTrial { app, size, task: app.demand(), listing, cx, rejections })
+        Some(GangTrial {
+            app,
+            size,
+            task: app.demand(),
+            listing,
+            cx,
+            rejections,
+            occupied: Vec::new(),
+        })
     }
 
     /// Checks that the gang would fit if the cluster had no other task, and all agents worked.
@@ -107,8 +91,7 @@ impl<'a> GangTrial<'a> {
         self.check_limits(&apps.by_role)?;
         let may_evict = self.may_evict(apps);
 
-        let available = self.listing.agents.iter().filter(|agent| is_available(agent, self.cx));
-        let mut agents = Vec::from_iter(available);
+        let mut agents = Vec::from_iter(self.listing.agents());
         agents.sort_by_key(|agent| !former.contains_key(&agent.id));
 
         let mut candidates = Vec::new();
@@ -118,16 +101,23 @@ impl<'a> GangTrial<'a> {
             if self.cx.agents.awaits_maintenance(&agent.id) {
                 mismatches.push(Mismatch::Maintenance);
             }
+            if !is_available(agent, self.cx) {
+                mismatches.push(UNAVAILABLE);
+            }
             if !mismatches.is_empty() {
                 self.rejections.record(offer.agent(), mismatches);
                 continue;
             }
 
-            let mut attainable = self.imagine_unreserved(agent, &agent.total).pool().clone();
+            let empty = self.imagine_unreserved(agent, &agent.total);
+            let mut attainable = empty.pool().clone();
             for demand in apps.by_agent.get(&agent.id).into_iter().flatten() {
                 if !(may_evict && self.listing.quotas.is_preemptible(&demand.role)) {
                     attainable.set_aside(demand);
                 }
+            }
+            if self.count_fitting(&attainable) < self.count_fitting(empty.pool()) {
+                self.occupied.push(offer.agent().hostname.clone());
             }
             candidates.push(Candidate { free: offer.pool().clone(), attainable });
         }
@@ -137,6 +127,18 @@ impl<'a> GangTrial<'a> {
     /// Returns an offer in which the reservations for gangs count as free.
     fn imagine_unreserved(&self, agent: &ListedAgent, resources: &Resources) -> Offer {
         Offer::imagine(agent, &self.app.role, &relieve(resources, self.cx))
+    }
+
+    /// Returns the number of tasks for which `pool` has the scalars, up to the gang's size.
+    fn count_fitting(&self, pool: &OfferPool) -> usize {
+        let task = Demand { ports: Vec::new(), ..self.task.clone() }.quantities();
+        let mut left = pool.remaining().quantities();
+        let mut count = 0;
+        while count < self.size as usize && left.contains(&task) {
+            left.subtract_all(&task);
+            count += 1;
+        }
+        count
     }
 
     fn check_limits(&self, consumed: &BTreeMap<String, Quantities>) -> Result<(), GangMisfit> {
@@ -159,18 +161,29 @@ impl<'a> GangTrial<'a> {
         mismatches
     }
 
-    fn place(&mut self, candidates: &[Candidate]) -> Result<Places, GangMisfit> {
-        let mut fitting: u32 = 0;
+    fn place(mut self, candidates: &[Candidate]) -> Result<Places, GangMisfit> {
+        let count = |places: &Places| places.values().sum::<u32>();
+        let mut best = Places::new();
         for group in tied_groups(self.app, candidates, |&member| member.free.agent()) {
             let places = self.spread(&group);
-            fitting = fitting.max(places.values().sum());
-            if fitting == self.size {
+            if count(&places) == self.size {
                 return Ok(places);
             }
+
+            for agent in places.keys() {
+                self.rejections.forget(agent);
+            }
+            best = std::cmp::max_by_key(best, places, count);
         }
 
-        let causes = self.rejections.summary().unwrap_or_else(|| "no agent is active".to_owned());
-        Err(GangMisfit::Agents { fitting, size: self.size, causes })
+        Err(GangMisfit::Agents(Shortfall {
+            size: self.size,
+            fitting: count(&best),
+            used_agents: best.len() as u32,
+            refusals: self.rejections.summary(),
+            occupied: self.occupied,
+            absent_agents: self.listing.absent.len() as u32,
+        }))
     }
 
     /// Places as many tasks as possible: first on free resources, then on attainable resources.

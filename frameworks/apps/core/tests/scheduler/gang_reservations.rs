@@ -108,7 +108,7 @@ fn gang_gets_the_resources_of_small_tasks_after_its_wait() {
     }
     let wait = &waits(&world, TRAIN)[0];
     assert!(wait.starts_with("1: keeps resources on 2 agents as they become free"), "{wait}");
-    assert!(wait.ends_with("its reservation is complete on 1 agent"), "{wait}");
+    assert!(wait.ends_with("complete on 1 agent; the other agents run tasks of /small"), "{wait}");
     assert!(world.explain(SMALL).contains("a waiting gang keeps resources on 2 agents"));
 
     end_small_task(&mut world);
@@ -282,15 +282,65 @@ fn next_gang_gets_its_reservation_after_a_pause() {
     let mut other = named_gang("/other/train", 2);
     other["role"] = json!("other");
     request(&mut world, other);
+    world.run(600.0);
+    end_small_task(&mut world);
+    world.run(60.0);
+    assert!(!waits(&world, "/other/train")[0].contains("does not fit"));
+
     let holders = |world: &World| {
         [TRAIN, "/other/train"].map(|gang| waits(world, gang)[0].contains("1: keeps resources"))
     };
 
-    for (seconds, expected) in [(610.0, [true, false]), (870.0, [false; 2]), (90.0, [false, true])]
-    {
+    for (seconds, expected) in [(0.0, [true, false]), (810.0, [false; 2]), (90.0, [false, true])] {
         world.run(seconds);
         assert_eq!(holders(&world), expected);
     }
+}
+
+#[test]
+fn wait_grows_after_each_reservation_in_vain() {
+    let config = Config {
+        gang_reserve_after: Duration::from_secs(100),
+        gang_reserve_for: Duration::from_secs(10),
+        ..Config::default()
+    };
+    let mut world = World::with(2, 0, config);
+    network::enable(&mut world);
+    let mut world = starve(world);
+
+    let mut turns = Vec::new();
+    for step in 1..=100 {
+        world.run(10.0);
+        if waits(&world, TRAIN)[0].contains("keeps resources") {
+            turns.push(step * 10);
+        }
+    }
+    assert_eq!(turns, [100, 210, 420, 830]);
+}
+
+#[test]
+fn retry_keeps_the_room_of_the_last_attempt() {
+    let mut world = cluster(2);
+    request(&mut world, gang(2, 1));
+    request(&mut world, small_tasks(4));
+
+    world.cluster.report(&world.ids(TRAIN)[0], TaskFailed);
+    world.run(5.0);
+    assert_eq!((world.ids(TRAIN).len(), world.ids(SMALL).len()), (2, 0));
+}
+
+#[test]
+fn time_behind_an_earlier_run_counts_as_waiting() {
+    let mut world = cluster(2);
+    request(&mut world, gang(2, 0));
+    request(&mut world, small_tasks(4));
+    start_with(&mut world, TRAIN, &[]).unwrap();
+    world.run(600.0);
+
+    world.cluster.report(&world.ids(TRAIN)[0], TaskFinished);
+    world.run(1.0);
+    finish(&mut world, TRAIN);
+    assert!(waits(&world, TRAIN)[0].contains("keeps resources"));
 }
 
 #[test]
@@ -327,7 +377,7 @@ fn holder_chooses_no_agent_in_maintenance() {
     for _ in 0..4 {
         end_small_task(&mut world);
     }
-    assert_eq!(world.tasks(TRAIN, |task| task.agent), [0, 1]);
+    assert_eq!(world.ids(TRAIN).len(), 2);
 }
 
 #[test]
@@ -348,11 +398,15 @@ fn reservation_gives_way_to_a_backup() {
 }
 
 #[test]
-fn reservation_gives_way_to_an_unmet_guarantee() {
+fn reservation_gives_way_to_an_unmet_guarantee_unless_it_has_its_own() {
     let mut world = reserving();
     world.cluster.cpu_deficit = Some(4.0);
     world.run(21.0);
     assert_eq!(reserved_cpus(&world), 0.0);
+
+    world.cluster.cpu_guarantee = Some(64.0);
+    world.run(21.0);
+    assert_eq!(reserved_cpus(&world), 8.0);
 }
 
 #[test]

@@ -212,8 +212,8 @@ fn gang_that_can_never_fit_is_refused() {
 
     for (definition, expected) in [
         (gang(3, 0), None),
-        (gang(4, 0), Some("only 3 of its 4 tasks fit: not enough cpus on 3 of 3 agents")),
-        (with(4, json!(["hostname", "UNIQUE"])), Some("constraint hostname:UNIQUE is not met")),
+        (gang(4, 0), Some("only 3 of its 4 tasks fit, on 3 agents; ask for fewer")),
+        (with(4, json!(["hostname", "UNIQUE"])), Some("only 3 of its 4 tasks fit, on 3 agents")),
         (with(4, json!(["rack", "CLUSTER"])), None),
         (with(5, json!(["rack", "CLUSTER"])), Some("only 4 of its 5 tasks fit")),
     ] {
@@ -223,6 +223,15 @@ fn gang_that_can_never_fit_is_refused() {
 
     world.cluster.cpu_limit = Some(40.0);
     assert!(refusal(&world, gang(3, 0)).contains("(needs 48, 0 of 40 in use)"));
+}
+
+#[test]
+fn gang_with_a_forbidden_host_path_is_refused() {
+    let mut definition = gang(1, 0);
+    let volume = json!({"containerPath": "x", "hostPath": "/etc", "mode": "RW"});
+    definition["container"] = json!({"type": "MESOS", "volumes": [volume]});
+    let refusal = refusal(&cluster(1), definition);
+    assert!(refusal.contains("none of its tasks fits: the host path /etc"), "{refusal}");
 }
 
 #[test]
@@ -240,7 +249,9 @@ fn gang_that_does_not_fit_beside_the_apps_lets_later_runs_pass() {
     request(&mut world, named_gang("/small", 1));
     world.run(610.0);
     assert_eq!(task_counts(&world, [TRAIN, "/small"]), [0, 1]);
-    assert!(waits(&world, TRAIN)[0].contains("only 1 of its 2 tasks fit"));
+    let wait = &waits(&world, TRAIN)[0];
+    assert!(wait.contains("only 1 of its 2 tasks fit"), "{wait}");
+    assert!(wait.contains("apps take its room on host"), "{wait}");
     assert!(world.cluster.unused_reservations().is_empty());
 
     // With another agent, the gang has its place again.
