@@ -58,6 +58,14 @@ impl GangPlan {
         }
 
         let mut plan = GangPlan::best(app, size, offers, candidates);
+
+        // These mismatches are about a further rank, beside tasks that exist only in the plan.
+        let used = BTreeSet::from_iter(plan.ranks.iter().map(|(position, _)| *position));
+        for (position, mismatches) in &mut plan.rejections {
+            if used.contains(position) {
+                *mismatches = vec![Mismatch::Policy("room for only a part of the gang")];
+            }
+        }
         plan.rejections.extend(unsuited);
         plan
     }

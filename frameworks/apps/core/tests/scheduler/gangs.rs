@@ -103,6 +103,7 @@ fn gang_starts_when_the_last_rank_has_room() {
     assert_eq!(world.checker.launches(), 0);
     let explanation = world.explain(TRAIN);
     assert!(explanation.contains("room for only 2 of the gang's 3 tasks"), "{explanation}");
+    assert!(!explanation.contains("not enough cpus"), "{explanation}");
 
     // The offer of the new agent arrives alone, while the other agents are still declined.
     world.cluster.add_agent();
