@@ -88,7 +88,7 @@ function Runs({ id, completions }: { id: string; completions: number }) {
       title: "Started",
       width: 110,
       align: "right",
-      cell: ({ startedAt }) => <Time at={startedAt} />,
+      cell: (run) => <Time at={run.launchedAt ?? run.startedAt} />,
     },
   ];
   return (
@@ -120,8 +120,9 @@ function RunBadge({ state, waiting, interruption }: Run) {
   );
 }
 
-function Duration({ startedAt, endedAt }: Run) {
+function Duration({ startedAt, launchedAt, endedAt, waiting }: Run) {
   const now = useNow();
+  if (waiting && !launchedAt) return null;
   const end = endedAt ? Date.parse(endedAt) / 1000 : now;
-  return formatDuration(end - Date.parse(startedAt) / 1000);
+  return formatDuration(end - Date.parse(launchedAt ?? startedAt) / 1000);
 }
