@@ -105,6 +105,10 @@ impl Workload {
             return None;
         }
 
+        if self.app().gang().is_some() {
+            return Some("the attempt fails once a silent agent counts as unreachable".to_owned());
+        }
+
         let target = self.instances.target();
         let reason = match target.spares {
             Ok(()) if self.suspects().any(|instance| target.delays_spare_of(instance)) => {

@@ -124,6 +124,11 @@ impl Workload {
             // An answer to RECONCILE lacks the cause, and can overtake the update that reports an
             // eviction.
             (Reason::Reconciliation, TaskState::TaskGone) if instance.run.is_some() => {}
+            // The agent's message names the task's field, which the user has not written.
+            (Reason::MaxCompletionTimeReached, _) => {
+                let cause = "the task ran longer than the job's timeout".to_owned();
+                self.task_ended(&instance, cause, is_unhealthy, cx);
+            }
             _ => {
                 // After failed health checks, the last status names only the signal.
                 let health = &instance.task.health;

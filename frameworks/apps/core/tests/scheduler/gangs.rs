@@ -485,9 +485,14 @@ fn run_names_the_cause_of_an_interruption_and_the_silent_agent_that_delays_it() 
     assert_eq!(cause(&world), "attempt 1 has lost rank 1 on host1: its agent is being drained");
 
     world.cluster.suspect(0, true);
-    world.cluster.report(&world.ids(TRAIN)[1], TaskFailed);
     world.run(5.0);
-    assert!(cause(&world).starts_with("attempt 2 has lost rank 1 on host1: "), "{}", cause(&world));
+    assert!(world.explain(TRAIN).contains("the attempt fails once"), "{}", world.explain(TRAIN));
+
+    let rank = world.ids(TRAIN).remove(1);
+    end(&mut world, &rank, TaskFailed, Reason::MaxCompletionTimeReached);
+    world.run(5.0);
+    let expected = "attempt 2 has lost rank 1 on host1: the task ran longer than the job's timeout";
+    assert_eq!(cause(&world), expected);
     let explanation = world.explain(TRAIN);
     assert!(explanation.contains("ends when host0 answers"), "{explanation}");
 }
