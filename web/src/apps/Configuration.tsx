@@ -30,6 +30,7 @@ export function Configuration(props: AppProps) {
           <Fact label="Command">{command && <Copy text={command} />}</Fact>
           <Fact label="Resources">
             {formatCount(amountOf(app, "cpus"), "CPU")}, {formatMebibytes(amountOf(app, "mem"))}
+            {app.gpus > 0 && `, ${formatCount(app.gpus, "GPU")}`}
           </Fact>
           <Fact label="Health check">{app.healthChecks?.map(describeCheck).join(", ")}</Fact>
           <Fact label="Constraints">

@@ -76,6 +76,7 @@ function Runs({ id, completions }: { id: string; completions: number }) {
         </Meter>
       ),
     },
+    { title: "Details", from: "wide", cell: describeRun },
     { title: "Failures", width: 80, align: "right", from: "medium", cell: ({ failed }) => failed },
     {
       title: "Duration",
@@ -106,6 +107,11 @@ function Runs({ id, completions }: { id: string; completions: number }) {
       </Loaded>
     </Card>
   );
+}
+
+function describeRun({ attempt, variables }: Run): string {
+  const parts = [attempt && `Attempt ${attempt}`, variables && `with ${variables.join(", ")}`];
+  return parts.filter(Boolean).join(" ");
 }
 
 function RunBadge({ state, waiting, interruption }: Run) {

@@ -97,6 +97,7 @@ export type AppStatus = {
   routes?: Array<AppRoute>;
   routeWarning?: string;
   lastRun: Run | null;
+  queuedRuns?: number;
   nextRunAt: Timestamp | null;
 };
 
@@ -788,10 +789,13 @@ export type Run = {
   number: number;
   state: RunState;
   startedAt: Timestamp;
+  launchedAt?: Timestamp;
   endedAt: Timestamp | null;
   succeeded: number;
   failed: number;
   attempt?: number;
+  size?: number;
+  interruption?: string;
   variables?: Array<string>;
   waiting?: RunWait;
 };

@@ -7,6 +7,7 @@ export function JobActions({ status }: { status: AppStatus }) {
   const { id, mezzo } = status.app;
   const runs = `/mezzo/v1/runs${id}`;
   const schedule = mezzo.job?.schedule;
+  const queues = mezzo.job?.gang !== undefined || schedule?.overlap === "queue";
   const setSuspended = (suspended: boolean) =>
     apply({ definition: { id, mezzo: { job: { schedule: { suspended } } } }, mode: "update" });
   return (
@@ -18,7 +19,7 @@ export function JobActions({ status }: { status: AppStatus }) {
         command={`mezzo job run ${id}`}
         run={() => request("POST", runs)}
       >
-        <p>Starts a run now.</p>
+        <p>{queues ? "Adds a run to the queue. It starts in its turn." : "Starts a run now."}</p>
       </AppAction>
       {(status.lastRun?.state === "active" || status.instances.length > 0) && (
         <AppAction
@@ -28,7 +29,7 @@ export function JobActions({ status }: { status: AppStatus }) {
           command={`mezzo job stop ${id}`}
           run={() => request("DELETE", runs)}
         >
-          <p>Kills the tasks of all active runs.</p>
+          <p>Kills the tasks of all active runs, and withdraws the queued runs.</p>
         </AppAction>
       )}
       {schedule && (

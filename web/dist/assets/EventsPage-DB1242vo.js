@@ -1,1 +1,0 @@
-import{Vt as e,vt as n}from"./index-B9-e7Hpp.js";import{t}from"./Journal-4Rtj3xxp.js";var r=e();function i(){return r.jsx(n,{title:`Events`,command:`mezzo events`,children:r.jsx(t,{})})}export{i as default};
