@@ -361,6 +361,9 @@ fn crash_after_any_effect_leaves_one_whole_attempt() {
         let (state, attempt, failed) = run(&world);
         assert_eq!((state, failed, world.peak_tasks), (Active, 1, 2), "{effects}");
         assert_eq!(attempts(&world), vec![attempt.to_string(); 2], "{effects}");
+        if world.crash_after.is_some() {
+            break;
+        }
     }
 }
 
