@@ -23,7 +23,8 @@ pub(crate) struct TaskFlags {
     #[arg(long, value_name = "N", value_parser = positive_amount)]
     cpus: Option<f64>,
 
-    /// Memory per instance, in megabytes or with a unit, such as 1G [default: 128]
+    /// Memory per instance, in megabytes or with a unit, such as 1G [default: 128; for a gang with
+    /// GPUs, 4G per GPU]
     #[arg(long, value_name = "SIZE", value_parser = parse_memory)]
     mem: Option<f64>,
 
