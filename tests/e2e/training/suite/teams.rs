@@ -1,5 +1,7 @@
 //! Two teams share a cluster.
 
+use std::fs;
+
 use anyhow::Result;
 use mezzo_tests_harness::retry;
 
@@ -8,6 +10,10 @@ use crate::training::testbed::{Developer, MOST_OF_AN_AGENT, Testbed, check_conta
 
 /// Serves the page `secret` on port 8000.
 const SERVER: &str = "echo secret >index.html; exec busybox httpd -f -p 8000";
+const PACKAGE: &str = "
+name: db
+nodes: {main: {count: 1, resources: {cpus: 1, mem: 64, volume: 64}, run: exec sleep 3600}}
+";
 
 #[test]
 fn gangs_that_each_need_the_whole_cluster_take_turns() -> Result<()> {
@@ -59,6 +65,29 @@ fn gang_reserves_the_agents_that_another_team_would_keep_busy() -> Result<()> {
 
         // Another role gets these resources only once the reservation is freed.
         await_explanation(&bob, "small", "2 tasks running")
+    })
+}
+
+#[test]
+fn reservation_gives_way_to_a_service() -> Result<()> {
+    Testbed::start(2, &[("MEZZO_MARATHON_GANG_RESERVE_AFTER", "1secs")], |bed| {
+        let ann = &bed.developer;
+        let await_explanation = |job: &str, text: &str| {
+            retry(text, || check_contains(&ann.run(&format!("job explain {job}"))?, text))
+        };
+        ann.run("job create small --cpus 1 -- exec sleep infinity")?;
+        await_explanation("small", "1 task running")?;
+        ann.run("job create pair --gang 2 --cpus 3 -- true")?;
+        ann.run("job run pair")?;
+        await_explanation("pair", "complete on 1 agent")?;
+
+        let package = bed.cluster.first.directory().join("db");
+        fs::create_dir(&package)?;
+        fs::write(package.join("package.yaml"), PACKAGE)?;
+        fs::write(package.join("software.lock"), "")?;
+        let package = package.display().to_string();
+        let create = ["service", "create", &package, "--set", "runtime=host", "--wait"];
+        bed.cluster.first.run(&create).map(drop)
     })
 }
 
