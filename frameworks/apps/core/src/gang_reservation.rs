@@ -77,6 +77,8 @@ pub(crate) struct GangReservation {
     retries: Retries,
     waiters: Waiters,
     gives_way: bool,
+    /// True if resources that were hidden from other jobs may have become available.
+    has_released: bool,
     sites: Sites,
     /// True if the next listing is for a survey. The trials of the waiters need further listings.
     is_survey_due: bool,
@@ -155,6 +157,7 @@ impl GangReservation {
 
         cx.engine.demands.revive(role);
         cx.agents.set_gang_places(places.keys().map(|agent| (agent.clone(), record.job.clone())));
+        self.has_released |= !holder.places.is_empty();
         holder.set_places(places);
         holder.may_reserve = may_reserve;
         self.doubt_sites(cx);
@@ -164,6 +167,7 @@ impl GangReservation {
         let Some(holder) = self.holder.take() else { return };
         self.waiters = Waiters::default();
         self.gives_way = false;
+        self.has_released = true;
 
         cx.store.delete(Table::GangHolder, RECORD);
         cx.set_timer(Timer::GangReservation, None);
@@ -200,7 +204,14 @@ impl GangReservation {
 
     /// Keeps the room of a gang whose attempt ends. Call this after the queue has the change.
     pub fn note_job(&mut self, now: Now, id: &PathId, job: Option<&Workload>, queue: &RunQueue) {
+        let had_room = self.retries.has_room(id);
         self.retries.update(now, id, job, queue);
+        self.has_released |= had_room && !self.retries.has_room(id);
+    }
+
+    /// Returns true once after kept resources were given up. The waiting jobs have declined them.
+    pub fn take_release(&mut self) -> bool {
+        std::mem::take(&mut self.has_released)
     }
 
     pub fn note_removed_agent(&mut self, agent: &AgentId, cx: &mut Context) {
@@ -444,9 +455,6 @@ impl GangReservation {
         let holders = Vec::from_iter(self.holders_before(app, statistics, cx));
         let shares_limit = |quotas| holders.iter().any(|own| own.shares_limit_with(app, quotas));
         if quotas.is_some_and(shares_limit) {
-            for offer in offers {
-                offer.await_next();
-            }
             return false;
         }
 

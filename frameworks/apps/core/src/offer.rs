@@ -153,8 +153,14 @@ impl Offer {
 
     /// Hides up to `demand` from all launches, until `app` [opens](Self::open_places) its places.
     pub fn keep_place(&mut self, app: &PathId, demand: &Demand) {
-        self.kept.push((app.clone(), self.pool.set_aside(demand)));
+        self.hide(app, demand);
         self.awaits_next_offer = true;
+    }
+
+    /// Like [`keep_place`](Self::keep_place), for a caller that revives the offers when it no
+    /// longer needs the resources.
+    pub fn hide(&mut self, app: &PathId, demand: &Demand) {
+        self.kept.push((app.clone(), self.pool.set_aside(demand)));
     }
 
     pub fn open_places(&mut self, app: &PathId) {

@@ -359,6 +359,11 @@ impl Scheduler {
     fn review_gangs(&mut self) -> bool {
         let Some(id) = self.run_queue.pop_woken() else {
             self.gang_reservation.review(&self.run_queue, &mut self.cx);
+            if self.gang_reservation.take_release() {
+                for (need, _) in self.queue.iter() {
+                    self.cx.engine.demands.revive(&need.app.role);
+                }
+            }
             return false;
         };
         GangReservation::await_overdue(&id, &self.run_queue, &mut self.cx);

@@ -121,7 +121,7 @@ impl Holder {
     pub fn hide(&self, offers: &mut [Offer]) {
         for offer in offers.iter_mut().filter(|offer| self.places.contains_key(&offer.agent().id)) {
             let lacking = self.demand(&self.lacking(&offer.agent().id));
-            offer.keep_place(self.job(), &lacking);
+            offer.hide(self.job(), &lacking);
         }
     }
 

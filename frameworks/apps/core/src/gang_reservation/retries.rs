@@ -51,6 +51,10 @@ impl Retries {
         }
     }
 
+    pub fn has_room(&self, id: &PathId) -> bool {
+        self.waiting.contains_key(id)
+    }
+
     /// Returns the gangs that keep their rooms.
     pub fn holders(&self, now: Now) -> impl Iterator<Item = &Holder> {
         let kept = self.waiting.values().filter(move |(_, until_ns)| !now.reached(*until_ns));

@@ -17,8 +17,7 @@ use crate::{mounts, network, operations, projects};
 
 const SMALL: &str = "/small";
 
-/// Returns a cluster in which a reservation lasts five minutes. Kept resources are offered each
-/// second, so the default of an hour would be slow.
+/// Returns a cluster in which a reservation lasts five minutes. The default would be slow.
 fn cluster(agents: usize) -> World {
     let config = Config { gang_reserve_for: Duration::from_secs(300), ..Config::default() };
     let mut world = World::with(agents, 0, config);
