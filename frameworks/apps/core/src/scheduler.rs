@@ -316,10 +316,6 @@ impl Scheduler {
             self.review_basis(&id);
 
             let is_deploying = self.is_pending(&id);
-            if let Some(workload) = self.workloads.get_mut(&id) {
-                failures::report_runs(workload, is_deploying, &mut self.cx);
-            }
-
             let cx = &mut self.cx;
             let (progress, need) = match self.workloads.get_mut(&id) {
                 // Without launches, an update must not stop the instances that it cannot replace.
@@ -327,6 +323,10 @@ impl Scheduler {
                 Some(workload) => (workload.converge(cx), workload.need()),
                 None => (Progress::Complete, None),
             };
+            // The run of a gang fails only while its workload converges.
+            if let Some(workload) = self.workloads.get_mut(&id) {
+                failures::report_runs(workload, is_deploying, cx);
+            }
 
             // An app that waits for its image must neither get offers nor evict tasks.
             let need = need.filter(|need| cx.images.view().knows_all(&need.app));

@@ -7,6 +7,7 @@ use mezzo_proto::v1::TaskState;
 use serde_json::json;
 
 use crate::cluster::ClusterExt;
+use crate::gangs;
 use crate::projects::{self, migration, service};
 use crate::world::{World, app, by_ann, id, job, resident};
 
@@ -226,4 +227,14 @@ fn outage_names_the_last_failure_while_the_replacement_starts() {
 
     let outage = &world.scheduler.journal().open_problems().next().unwrap().summary;
     assert!(outage.contains("--checks") && outage.contains("last failure on host0"), "{outage}");
+}
+
+#[test]
+fn failed_run_of_a_gang_is_a_problem_at_once() {
+    let mut world = gangs::cluster(2);
+    gangs::submit(&mut world, &[gangs::gang(2, 0)]);
+    world.run(1.0);
+    world.cluster.report(&world.ids(gangs::TRAIN)[0], mezzo_proto::v1::TaskState::TaskFailed);
+    world.run(1.0);
+    assert!(matches!(problems(&world)[..], [(Kind::JobFailed, ..)]), "{:?}", lines(&world));
 }
