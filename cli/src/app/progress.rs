@@ -350,7 +350,10 @@ fn task_counts(status: &AppStatus, run: &Run) -> String {
     let wanted = if run.size > 0 { run.size } else { completions };
     let tasks: &[_] = if has_never_begun(status, run) { &[] } else { &status.instances };
     let silent = tasks.iter().filter(|instance| instance.silent_since.is_some()).count();
-    let tasks = counts([(tasks.len() - silent, "running"), (silent, "unknown")]);
+    let answering = tasks.iter().filter(|instance| instance.silent_since.is_none());
+    let starting = answering.filter(|rank| run.attempt > 0 && rank.started_at.is_none()).count();
+    let running = tasks.len() - silent - starting;
+    let tasks = counts([(running, "running"), (starting, "starting"), (silent, "unknown")]);
 
     let Run { number, succeeded, failed, attempt, .. } = run;
     if *attempt > 0 {

@@ -91,7 +91,7 @@ pub struct Flags {
     pub max_running_deployments: usize,
 
     /// Time after which a task that has not started is replaced. Includes the download of its
-    /// image.
+    /// image, except in a gang, for which the time counts from the download's last progress.
     #[arg(long, value_name = "TIME", default_value = "5mins", value_parser = parse_duration)]
     #[arg(help_heading = "Apps")]
     pub task_launch_timeout: Duration,

@@ -3,12 +3,15 @@
 //! Each attempt has new instances, and begins only when the workload has no instance. All instances
 //! of a gang therefore belong to one attempt.
 
+use std::time::Duration;
+
 use mezzo_apps_model::api::Run;
 use mezzo_apps_model::{App, AppNames, Gang, GangLaunch, Job};
 use mezzo_instances::Stop;
 use mezzo_instances::deliberate_bug::{Bug, is_on};
 use mezzo_proto::v1::task_status::Reason;
 use mezzo_proto::v1::{TaskState, TaskStatus};
+use mezzo_types::Now;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
@@ -31,6 +34,9 @@ pub(super) struct GangAttempt {
     has_failed: bool,
     /// True if the cluster has taken a task's machine or resources.
     was_evicted: bool,
+    /// The last step of any rank towards its start. A new leader begins without it.
+    #[serde(skip)]
+    progressed_at_ns: Option<u64>,
 }
 
 /// The work that an attempt leaves to its run.
@@ -65,7 +71,28 @@ impl GangAttempt {
             peers_name: names.as_ref().map(AppNames::all_instances),
             token: format!("{token:x}"),
         };
-        (GangAttempt { run: run.number, gang, has_failed: false, was_evicted: false }, shared)
+        let attempt = GangAttempt {
+            run: run.number,
+            gang,
+            has_failed: false,
+            was_evicted: false,
+            progressed_at_ns: Some(cx.now.mono_ns),
+        };
+        (attempt, shared)
+    }
+
+    /// Notes a status of a live rank. An agent reports a pull only when it has advanced.
+    pub fn note_progress(&mut self, status: &TaskStatus, now: Now) {
+        // An answer to RECONCILE has no UUID, and only repeats the last update.
+        if status.state() == TaskState::TaskStarting && status.uuid.is_some() {
+            self.progressed_at_ns = Some(now.mono_ns);
+        }
+    }
+
+    /// Returns the time for which the start has not advanced. The images for training are so large
+    /// that a healthy pull can outlast the launch timeout.
+    pub fn stalled_for(&mut self, now: Now) -> Duration {
+        now.since(*self.progressed_at_ns.get_or_insert(now.mono_ns))
     }
 
     /// Returns the attempt's number to its run. Call this only if no task can ever have that
@@ -206,6 +233,23 @@ pub(super) fn awaited_rank<'a>(
         return None;
     }
     instances.iter().find(|rank| is_live(rank) && rank.task.addresses.is_empty())
+}
+
+/// Returns whether the agent of a rank has reported a pull, but not yet the address that follows.
+pub(super) fn is_pulling(rank: &Instance) -> bool {
+    rank.app.gang().is_some()
+        && rank.task.state == TaskState::TaskStarting
+        && rank.task.addresses.is_empty()
+}
+
+/// Describes the first pull for which all ranks wait.
+pub(super) fn describe_pull(instances: &Instances) -> Option<String> {
+    let Instance { index, agent, .. } = instances.iter().find(|rank| is_pulling(rank))?;
+    let host = &agent.hostname;
+    Some(format!(
+        "the gang waits until {host} has pulled the image for rank {index}; `mezzo ps` shows the \
+         progress"
+    ))
 }
 
 /// Describes the wait for the last tasks of an attempt that cannot go on. Returns `None` once only

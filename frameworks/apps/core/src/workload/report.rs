@@ -307,6 +307,15 @@ impl Workload {
         ))
     }
 
+    /// Describes the wait of a gang's attempt for its start or its end.
+    fn attempt_phrase(&self) -> Option<String> {
+        if self.record.attempt.as_ref()?.is_whole(&self.record.runs, &self.instances) {
+            gang_attempt::describe_pull(&self.instances)
+        } else {
+            gang_attempt::describe_teardown(&self.instances)
+        }
+    }
+
     /// Returns the reason why instances are missing, unless they are just starting.
     pub fn obstacle(&self, now: Now, rejections: Option<&Rejections>) -> Option<String> {
         let failure = self.failure_phrase().map_or(String::new(), |phrase| format!("; {phrase}"));
@@ -318,10 +327,7 @@ impl Workload {
             return Some(format!("gave up after {failures}{failure}"));
         }
 
-        if let Some(attempt) = &self.record.attempt
-            && !attempt.is_whole(&self.record.runs, &self.instances)
-            && let Some(wait) = gang_attempt::describe_teardown(&self.instances)
-        {
+        if let Some(wait) = self.attempt_phrase() {
             return Some(wait);
         }
 

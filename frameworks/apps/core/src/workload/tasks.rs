@@ -65,6 +65,9 @@ impl Workload {
             cx.volumes.note_use(&instance.app, instance.index, &mut cx.store);
         }
 
+        if let Some(attempt) = &mut self.record.attempt {
+            attempt.note_progress(status, cx.now);
+        }
         let has_other_image = instance.has_other_image(status);
 
         // Clients of `/v2/events` expect each state that Marathon reports.
@@ -177,7 +180,11 @@ impl Workload {
     /// Ends the current phase of an instance.
     pub fn handle_instance_timer(&mut self, id: &InstanceId, cx: &mut Context) {
         let Some(instance) = self.instances.get(id).cloned() else { return };
-        let staged = cx.time().since(instance.task.staged_at);
+        let staged = match &mut self.record.attempt {
+            Some(attempt) => attempt.stalled_for(cx.now),
+            None => cx.time().since(instance.task.staged_at),
+        };
+
         match instance.phase() {
             // A place expires in a hold too, because it blocks other apps.
             Phase::Idle if !instance.is_resident() => {
@@ -207,7 +214,12 @@ impl Workload {
                 let late = gang_attempt::awaited_rank(&instance, &self.instances);
                 let late = late.cloned().unwrap_or(instance);
                 self.instances.stop(&late.id, Goal::Running, Stop::Failed, cx);
-                let message = format!("the task did not start within {} s", staged.as_secs());
+                let seconds = staged.as_secs();
+                let message = if gang_attempt::is_pulling(&late) {
+                    format!("the pull of its image has not advanced for {seconds} s")
+                } else {
+                    format!("the task did not start within {seconds} s")
+                };
                 self.task_ended(&late, message, true, cx);
             }
             Phase::Ready => {

@@ -213,6 +213,27 @@ fn launch_timeout_blames_the_rank_for_which_the_others_wait() {
 }
 
 #[test]
+fn pull_may_outlast_the_launch_timeout_while_it_advances() {
+    let mut definition = gang(2, 0);
+    definition["cmd"] = json!("hang");
+    let mut world = running(2, definition);
+    let slow = world.ids(TRAIN).remove(0);
+
+    for report in 0..30 {
+        world.cluster.report(&slow, TaskState::TaskStarting);
+        if report == 20 {
+            world.fail_over();
+        }
+        world.run(30.0);
+    }
+    assert_eq!(run(&world), (Active, 1, 0));
+    assert!(world.explain(TRAIN).contains("has pulled the image"), "{}", world.explain(TRAIN));
+
+    world.run(330.0);
+    assert_eq!(run(&world), (Failed, 1, 1));
+}
+
+#[test]
 fn eviction_or_drain_uses_no_retry_even_if_a_peer_fails_first() {
     for (state, reason) in
         [(TaskGone, Reason::ContainerPreempted), (TaskKilled, Reason::AgentDraining)]
