@@ -7,26 +7,26 @@ mod slurm;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use mezzo_tests_harness::{JoinedCluster, Machine, retry};
 
 use self::slurm::Slurm;
 use crate::conditions::Conditions;
 use crate::launch::Sizes;
-use crate::recovery::series::Series;
 use crate::result::{Baseline, Goal, Measurement, median};
 use crate::rivals::probe::Probe;
 use crate::rivals::system::SHELL;
 
 /// Number of ranks, and of the machines that run them.
 const SIZE: usize = 4;
+const ROUNDS: u32 = 15;
 /// The share of Slurm's time that Mezzo may take.
 const GOAL_RATIO: f64 = 0.2;
 /// The interval at which Slurm's controller looks for work. The rounds spread their commands over
 /// this interval.
 const SLURM_TICK: Duration = Duration::from_secs(1);
 /// Time in which the system that ran last finishes its cleanup.
-const REST: Duration = Duration::from_secs(1);
+const REST: Duration = Duration::from_millis(400);
 const JOB: &str = "/bench/gang";
 
 /// The time until all ranks run, for each way to start them.
@@ -54,20 +54,30 @@ pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
     probe.wait_for(SIZE)?;
     slurm.sbatch(&script)?;
     probe.wait_for(SIZE)?;
+    slurm.wait_until_idle()?;
 
     let conditions = Conditions::now()?;
-    let series = Series::measure(sizes, |phase| {
+    let round_count = if sizes.quick { 1 } else { ROUNDS };
+    let mut rounds = Vec::new();
+    for number in 0..round_count {
         // The previous batch job started at a tick, so this wait sets the round's phase.
-        phase.wait(SLURM_TICK);
-        Ok(Round {
-            mezzo: time_start(&probe, || run_job(master))?,
-            srun: time_start(&probe, || slurm.srun(&script))?,
-            sbatch: time_start(&probe, || slurm.sbatch(&script))?,
-        })
-    })?;
+        thread::sleep(SLURM_TICK * number / round_count);
+
+        // Polling for the end begins only after the measurement, which it would slow down.
+        let mezzo = time_start(&probe, || master.run(&["job", "run", JOB]).map(drop))?;
+        wait_for_success(master)?;
+        let srun = time_start(&probe, || slurm.srun(&script))?;
+        slurm.wait_until_idle()?;
+        let sbatch = time_start(&probe, || slurm.sbatch(&script))?;
+        slurm.wait_until_idle()?;
+
+        let round = Round { mezzo, srun, sbatch };
+        eprintln!("  round {number}: {round:.2?}");
+        rounds.push(round);
+    }
 
     let milliseconds = |time: fn(&Round) -> Duration| {
-        Vec::from_iter(series.seconds(time).into_iter().map(|seconds| seconds * 1e3))
+        Vec::from_iter(rounds.iter().map(|round| time(round).as_secs_f64() * 1e3))
     };
     let mezzo_ms = milliseconds(|round| round.mezzo);
     for (name, slurm_ms, command) in [
@@ -101,12 +111,15 @@ fn create_job(master: &Machine, script: &str) -> Result<()> {
     master.run(&Vec::from_iter(line.split(' ').chain([SHELL, "-c", script]))).map(drop)
 }
 
-fn run_job(master: &Machine) -> Result<()> {
-    master.run(&["job", "run", JOB, "--wait"]).map(drop)
+fn wait_for_success(master: &Machine) -> Result<()> {
+    retry("the success of all runs", || {
+        let runs = master.rows(&["job", "runs", JOB])?;
+        ensure!(runs.iter().all(|run| run["state"] == "succeeded"), "the runs are {runs:?}");
+        Ok(())
+    })
 }
 
-/// Returns the time from the call of `run_job` until all ranks have reported to `probe`. `run_job`
-/// returns when its system is idle again.
+/// Returns the time from the call of `run_job` until all ranks have reported to `probe`.
 fn time_start(probe: &Probe, run_job: impl FnOnce() -> Result<()>) -> Result<Duration> {
     thread::sleep(REST);
 

@@ -46,18 +46,26 @@ impl<'a> Slurm<'a> {
         Ok(slurm)
     }
 
-    /// Runs `script` on each node as a batch job, which waits in the queue like a run of Mezzo.
-    /// Returns when the nodes are idle again.
+    /// Submits a batch job that runs `script` on each node. The job waits in the queue, like a run
+    /// of Mezzo.
     pub fn sbatch(&self, script: &str) -> Result<()> {
         let step = format!("srun {SHELL} -c '{script}'");
-        self.call("sbatch", &[&self.all_nodes(), "--wait", "--wrap", &step])?;
-        self.wait_until_idle()
+        self.call("sbatch", &[&self.all_nodes(), "--wrap", &step]).map(drop)
     }
 
     /// Like [`sbatch`](Self::sbatch), as an interactive job, which ends with its client.
     pub fn srun(&self, script: &str) -> Result<()> {
-        self.call("srun", &[&self.all_nodes(), SHELL, "-c", script])?;
-        self.wait_until_idle()
+        self.call("srun", &[&self.all_nodes(), SHELL, "-c", script]).map(drop)
+    }
+
+    pub fn wait_until_idle(&self) -> Result<()> {
+        let outcome = retry("idle nodes", || {
+            let states = self.call("sinfo", &["--noheader", "--Node", "--format=%T"])?;
+            let idle_count = states.lines().filter(|state| *state == "idle").count();
+            ensure!(idle_count == self.node_count, "the states are {states:?}");
+            Ok(())
+        });
+        outcome.with_context(|| Vec::from_iter(self.daemons.iter().map(Daemon::logs)).join("\n\n"))
     }
 
     fn all_nodes(&self) -> String {
@@ -100,16 +108,6 @@ impl<'a> Slurm<'a> {
         let daemon = machine.host().run(|| Daemon::start(&command, Daemon::directory()?))?;
         self.daemons.push(daemon);
         Ok(())
-    }
-
-    fn wait_until_idle(&self) -> Result<()> {
-        let outcome = retry("idle nodes", || {
-            let states = self.call("sinfo", &["--noheader", "--Node", "--format=%T"])?;
-            let idle_count = states.lines().filter(|state| *state == "idle").count();
-            ensure!(idle_count == self.node_count, "the states are {states:?}");
-            Ok(())
-        });
-        outcome.with_context(|| Vec::from_iter(self.daemons.iter().map(Daemon::logs)).join("\n\n"))
     }
 
     /// Runs a client on the controller's machine, and returns its stdout.
