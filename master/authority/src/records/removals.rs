@@ -28,15 +28,19 @@ impl Records {
 
     pub(crate) fn remove_user(&self, now: Duration, User { name, keys, .. }: &User) -> Vec<Change> {
         let until = self.revocation_end(now);
-        let purpose = Purpose::User(name.clone());
         let cutoff = Cutoff { added_again_ms: None, until };
         let mut changes =
             vec![Change::User(name.clone(), None), Change::Cutoff(name.clone(), Some(cutoff))];
         changes.extend(keys.iter().map(|key| Change::RevokedKey(*key, Some(until))));
-        let tokens = self.tokens.values().filter(|token| token.info.purpose == purpose);
-        changes.extend(tokens.map(|token| token.revoke()));
+        changes.extend(self.revoke_tokens_of(name));
         changes.extend(Logins::new(self, now).revoke_owned_by(name));
         changes
+    }
+
+    fn revoke_tokens_of(&self, user: &str) -> Vec<Change> {
+        let purpose = Purpose::User(user.to_owned());
+        let tokens = self.tokens.values().filter(|token| token.info.purpose == purpose);
+        tokens.map(|token| token.revoke()).collect()
     }
 
     /// Revokes the keys of `user` that `is_revoked` selects, and keeps the user.
@@ -92,16 +96,28 @@ impl Records {
             Vec::from_iter(keys.map(|(key, until)| Change::RevokedKey(*key, Some(*until))));
         changes.extend(machines.flat_map(|member| self.remove_machine(now, member)));
 
-        for user in self.users.values().filter(|user| user.keys.iter().any(is_lost)) {
+        // Only the cutoff shows the removal of a user whose logins are newer than the backup.
+        let is_affected = |user: &&User| {
+            user.keys.iter().any(is_lost) || self.lacks_cutoff(now, stored, &user.name)
+        };
+        for user in self.users.values().filter(is_affected) {
             // A user with other keys and other rights may be a namesake of a removed user.
             let is_same_user = |grant| grant == &user.grant || !user.keys.iter().all(is_lost);
             if stored.users.get(&user.name).is_some_and(is_same_user) {
                 changes.extend(self.revoke_keys(now, user, is_lost));
+                // A revoked login may have used a token that is unused in the backup.
+                changes.extend(self.revoke_tokens_of(&user.name));
             } else {
                 changes.extend(self.remove_user(now, user));
             }
         }
         changes
+    }
+
+    /// Returns whether `stored` has a later cutoff for `principal` than the records.
+    fn lacks_cutoff(&self, now: Duration, stored: &Roster, principal: &str) -> bool {
+        let until = |roster: &Roster| roster.cutoffs.get(principal).map(|cutoff| cutoff.until);
+        until(stored) >= Some(now.as_secs()) && until(stored) > until(&self.roster)
     }
 
     pub(super) fn revocation_end(&self, now: Duration) -> u64 {

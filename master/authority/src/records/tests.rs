@@ -305,6 +305,58 @@ fn restore_does_not_undo_removals() {
     assert!(restored.records.machines().is_empty());
 }
 
+/// Returns the records of a backup in which `ann` has not used her token yet, after they have got
+/// the roster of a cluster in which `change` has happened. Also returns that token.
+fn restore_before_login(change: impl FnOnce(&mut Cluster, &Secret)) -> (Cluster, Secret) {
+    let [(mut current, later_token), (mut restored, token)] = [(); 2].map(|()| {
+        let mut cluster = Cluster::new();
+        let token = cluster.add_user("ann").unwrap();
+        (cluster, token)
+    });
+
+    change(&mut current, &later_token);
+    let roster = current.records.roster();
+    restored.commit(|records, now| Ok(records.repeat_removals(now, roster))).unwrap();
+    (restored, token)
+}
+
+#[test]
+fn restore_keeps_out_a_removed_user_whose_keys_it_lacks() {
+    let (mut restored, token) = restore_before_login(|current, token| {
+        current.log_in(token, 1).unwrap();
+        current.remove_user("ann");
+    });
+
+    assert!(matches!(restored.log_in(&token, 2), Err(TokenRevoked)));
+    assert!(restored.records.users().is_empty());
+}
+
+#[test]
+fn restore_does_not_revive_the_token_of_a_removed_namesake() {
+    let (mut restored, token) = restore_before_login(|current, _| {
+        current.remove_user("ann");
+        current.add_user("ann").unwrap();
+    });
+
+    assert!(matches!(restored.log_in(&token, 2), Err(TokenRevoked)));
+    assert_eq!(restored.records.users().len(), 1);
+}
+
+#[test]
+fn restore_with_an_old_roster_keeps_a_user_who_was_added_again() {
+    let mut cluster = Cluster::new();
+    cluster.add_user("ann").unwrap();
+    cluster.remove_user("ann");
+    let old = cluster.records.roster().clone();
+
+    cluster.add_user("ann").unwrap();
+    assert!(cluster.records.repeat_removals(cluster.now, &old).is_empty());
+
+    cluster.now += 32 * DAY;
+    cluster.commit(|records, now| Ok(records.prune(now))).unwrap();
+    assert!(cluster.records.repeat_removals(cluster.now, &old).is_empty());
+}
+
 /// Returns a cluster with the machines `a` and `m`. Both have an agent, and `m` also has a master.
 fn two_machines() -> Cluster {
     let mut cluster = Cluster::new();
