@@ -93,7 +93,7 @@ impl KeptImages {
         .await
     }
 
-    /// Keeps `image`, and returns when it is on the disk. Downloads the missing blobs from
+    /// Keeps `image`, and returns when it is on the disk. Downloads missing and damaged layers from
     /// `holders`, which are agents as `HOST:PORT`. Once begun, continues if the future is dropped.
     ///
     /// # Errors
@@ -207,7 +207,8 @@ async fn copy_layer(
         let intake = Arc::clone(intake);
         let layer = layer.clone();
         move || -> Result<bool, KeepError> {
-            if !intake.lacks(&layer)? {
+            // The other copies may be removed as soon as this copy is confirmed.
+            if !intake.lacks(&layer)? && intake.has_intact(&layer) {
                 return Ok(false);
             }
             intake.prepare_download(&layer)?;

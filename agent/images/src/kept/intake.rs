@@ -50,6 +50,11 @@ impl Intake {
         Ok(!self.store.kept.blobs().contains(self.blob_id(layer.digest), layer.size)?)
     }
 
+    /// Reads the whole layer, and returns whether it is kept and undamaged.
+    pub(super) fn has_intact(&self, layer: &Descriptor) -> bool {
+        self.store.kept.blobs().open_verified(self.blob_id(layer.digest)).is_some()
+    }
+
     /// Makes room for downloading a layer and then adding it, during which it exists twice.
     pub(super) fn prepare_download(&self, layer: &Descriptor) -> Result<(), KeepError> {
         let taken = SpaceGuard::for_kept_data(&self.store).take(layer.size.saturating_mul(2));

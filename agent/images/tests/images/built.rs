@@ -24,6 +24,17 @@ fn blob_count(agent: &Agent) -> usize {
     agent.list_store_dir("kept/blobs").len()
 }
 
+/// Changes one bit of a kept blob.
+fn damage(agent: &Agent, digest: &str) {
+    let hex = digest.replace("sha256:", "");
+    let files = agent.list_store_dir("kept/blobs");
+    let file = files.iter().find(|file| file.ends_with(&hex)).unwrap();
+    let path = agent.config.directory.join("kept/blobs").join(file);
+    let mut content = fs::read(&path).unwrap();
+    content[0] ^= 1;
+    fs::write(path, content).unwrap();
+}
+
 #[tokio::test]
 async fn kept_images_share_blobs_and_stay_until_they_are_removed() {
     let mut agent = Agent::new();
@@ -164,18 +175,27 @@ async fn damaged_copy_is_replaced_by_a_holder_and_no_longer_listed() {
     let agent = Agent::new();
     let image = version("1");
     keep(&agent, "shop", &image).await.unwrap();
-
-    let hex = image.layer_digest(1).replace("sha256:", "");
-    let files = agent.list_store_dir("kept/blobs");
-    let file = files.iter().find(|file| file.ends_with(&hex)).unwrap();
-    let path = agent.config.directory.join("kept/blobs").join(file);
-    let mut content = fs::read(&path).unwrap();
-    content[0] ^= 1;
-    fs::write(path, content).unwrap();
+    damage(&agent, &image.layer_digest(1));
 
     let holder = holder("shop", &image);
     let request = request_as("shop", &name("shop", &image), &[holder.host()]);
     assert_eq!(agent.read(&agent.send(request).await.unwrap(), "app"), b"1");
     assert_eq!(holder.requests().len(), 1);
     assert_eq!((kept(&agent).list().unwrap().len(), blob_count(&agent)), (0, 0));
+}
+
+#[tokio::test]
+async fn copy_replaces_a_damaged_layer_that_an_earlier_image_has_brought() {
+    let agent = Agent::new();
+    keep(&agent, "shop", &version("1")).await.unwrap();
+    let image = version("2");
+    damage(&agent, &image.layer_digest(0));
+
+    let holder = holder("shop", &image);
+    kept(&agent).copy(name("shop", &image).parse().unwrap(), &[holder.host()]).await.unwrap();
+
+    // A drain relies on the copy, so the launch names no other holder.
+    let request = request_as("shop", &name("shop", &image), &[]);
+    assert_eq!(agent.read(&agent.send(request).await.unwrap(), "base"), b"base");
+    assert_eq!(kept(&agent).list().unwrap().len(), 2);
 }
