@@ -171,12 +171,6 @@ pub enum StartError {
     BootId(#[source] io::Error),
     #[error("could not list the containers of mezzo-launcher")]
     List(#[source] ClientError),
-    #[error("could not inspect container '{container}'")]
-    Inspect {
-        container: String,
-        #[source]
-        source: Box<dyn std::error::Error + Send + Sync>,
-    },
     #[error("the containerizer is stopping")]
     Stopping,
 }

@@ -105,7 +105,7 @@ impl ContainerTask {
             state: State::NotStarted,
             request: SentRequest::default(),
             breach: Box::pin(future::pending()),
-            exit_watch: ExitWatch::none(),
+            exit_watch: ExitWatch::None,
             limitation_reported: false,
             last_output: None,
             // The record of a recovered container does not tell.

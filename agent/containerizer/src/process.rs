@@ -15,11 +15,14 @@ use mezzo_agent_launcher::{KILL_REQUEST, LastOutput, read_exit_file};
 use mezzo_agent_sys::{PidFd, is_rootless};
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
+use tokio::time::{Instant, sleep_until};
 
 use crate::cgroups::{ContainerCgroup, watch_descriptor};
 
 /// Process name of a container's init.
 const INIT_NAME: &str = "mezzo-init";
+/// Pause after a process could not be opened.
+const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Identifies a process uniquely within one boot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,6 +55,11 @@ impl Process {
             return Ok(None);
         };
         Ok((!pidfd.wait(Some(Duration::ZERO))?).then_some(pidfd))
+    }
+
+    /// Returns false only if the process is known to have ended.
+    pub(crate) fn may_be_running(self) -> bool {
+        !matches!(self.open(), Ok(None))
     }
 
     /// Opens a namespace of the process, such as `net`.
@@ -113,28 +121,46 @@ impl Process {
 
 /// An optional pidfd watch on a process that is not a child of the agent.
 #[derive(Debug)]
-pub(crate) struct ExitWatch(Option<AsyncFd<File>>);
+pub(crate) enum ExitWatch {
+    /// A watch that never fires.
+    None,
+    Open(AsyncFd<File>),
+    /// The process could not be opened, for example for lack of file descriptors. It counts as
+    /// running, because a reported exit would have its container killed.
+    Unopened {
+        process: Process,
+        retry_at: Instant,
+    },
+}
 
 impl ExitWatch {
-    /// Returns a watch that never fires.
-    pub(crate) fn none() -> Self {
-        ExitWatch(None)
+    /// Starts watching `process`. Returns `None` if the process has already ended.
+    pub(crate) fn start(process: Process) -> Option<Self> {
+        Self::open(process).unwrap_or_else(|error| {
+            tracing::warn!(%error, "could not watch for the exit of a container; retrying");
+            Some(ExitWatch::Unopened { process, retry_at: Instant::now() + RETRY_INTERVAL })
+        })
     }
 
-    /// Starts watching `process`. Returns `None` if the process has already ended.
-    pub(crate) fn start(process: Process) -> io::Result<Option<Self>> {
+    fn open(process: Process) -> io::Result<Option<Self>> {
         let Some(pidfd) = process.open()? else { return Ok(None) };
         let watch = watch_descriptor(OwnedFd::from(pidfd), Interest::READABLE)?;
-        Ok(Some(ExitWatch(Some(watch))))
+        Ok(Some(ExitWatch::Open(watch)))
     }
 
     /// Waits until the process has ended. Cancel-safe.
     pub(crate) async fn wait_for_exit(&mut self) {
-        match &self.0 {
+        while let ExitWatch::Unopened { process, retry_at } = *self {
+            sleep_until(retry_at).await;
+            let Some(watch) = ExitWatch::start(process) else { return };
+            *self = watch;
+        }
+
+        match self {
             // A pidfd becomes readable when the process ends, and stays readable. An error from
             // tokio is ignored and also ends the wait.
-            Some(process) => drop(process.readable().await),
-            None => future::pending().await,
+            ExitWatch::Open(process) => drop(process.readable().await),
+            _ => future::pending().await,
         }
     }
 }
@@ -154,5 +180,32 @@ pub(crate) fn recorded_exit(exit_file: &Path) -> CommandExit {
             }
             CommandExit::Unknown
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn process_that_cannot_be_opened_counts_as_running() {
+        let process = Process { pid: -1, start_time_ticks: 0 };
+        assert!(process.open().is_err());
+        assert!(process.may_be_running());
+
+        let mut watch = ExitWatch::start(process).unwrap();
+        assert!(watch.wait_for_exit().now_or_never().is_none());
+    }
+
+    #[tokio::test]
+    async fn retried_watch_notices_the_exit() {
+        let ended = Process { pid: 1, start_time_ticks: u64::MAX };
+        assert!(!ended.may_be_running());
+
+        let mut watch = ExitWatch::Unopened { process: ended, retry_at: Instant::now() };
+        let waited = tokio::time::timeout(Duration::from_secs(60), watch.wait_for_exit()).await;
+        assert!(waited.is_ok());
     }
 }

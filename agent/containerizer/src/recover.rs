@@ -17,7 +17,7 @@ use tracing::Span;
 use crate::accounts::AccountOwner;
 use crate::cgroups::ContainerCgroup;
 use crate::container::HOST_ROOTFS;
-use crate::isolators::{BoxError, ContainerDemand};
+use crate::isolators::ContainerDemand;
 use crate::lifecycle::State;
 use crate::process::recorded_exit;
 use crate::sandbox::termination_message;
@@ -168,11 +168,10 @@ fn find_all(
         .chain(cgroups.iter().map(String::as_str))
         .collect();
 
-    let recovered = ids.iter().map(|&id| {
-        find(shared, id.into(), records.get(id).copied(), listed.get(id).copied())
-            .map_err(|source| StartError::Inspect { container: id.to_owned(), source })
-    });
-    let recovered = recovered.collect::<Result<_, _>>()?;
+    let recovered = ids
+        .iter()
+        .map(|&id| find(shared, id.into(), records.get(id).copied(), listed.get(id).copied()))
+        .collect();
 
     for dir in [shared.exit_dir(), shared.context_dir(), shared.pods.directory.clone()] {
         remove_stale_files(&dir, &ids);
@@ -199,8 +198,9 @@ fn find(
     id: ContainerId,
     record: Option<&ContainerRecord>,
     listed: Option<&launcher::Container>,
-) -> Result<RecoveredContainer, BoxError> {
-    let cgroup = shared.cgroups.find(id.as_str())?;
+) -> RecoveredContainer {
+    // A caller of the API can choose an id that no cgroup can have. That launch has failed.
+    let cgroup = shared.cgroups.find(id.as_str()).ok().flatten();
     let is_pod = listed.is_none() && shared.pods.recover(&id);
     let observed = match listed {
         Some(entry) => observed_by_launcher(entry),
@@ -208,7 +208,7 @@ fn find(
             ObservedState::Running { pid: 0, start_time_ticks: 0, limitation: None }
         }
         None if is_pod => ObservedState::Ended { exit: CommandExit::Unknown, limitation: None },
-        None => observe_without_launcher(shared, &id, record, cgroup.as_ref())?,
+        None => observe_without_launcher(shared, &id, record, cgroup.as_ref()),
     };
 
     if let Some(record) = record {
@@ -253,14 +253,14 @@ fn find(
         && !is_pod
         && sandbox.as_deref().and_then(termination_message::read).is_some();
 
-    Ok(RecoveredContainer {
+    RecoveredContainer {
         has_termination_message,
         span: record.map_or_else(|| span::of_orphan(&id), span::of_record),
         id,
         observed,
         sandbox: sandbox.unwrap_or_default(),
         has_launcher: listed.is_some(),
-    })
+    }
 }
 
 fn observed_by_launcher(entry: &launcher::Container) -> ObservedState {
@@ -283,7 +283,7 @@ fn observe_without_launcher(
     id: &ContainerId,
     record: Option<&ContainerRecord>,
     cgroup: Option<&ContainerCgroup>,
-) -> io::Result<ObservedState> {
+) -> ObservedState {
     // Take the process from the container's record. If the record has no pid, search the cgroup: a
     // launcher may have started the process and died before it reported the pid.
     let process = record
@@ -291,13 +291,13 @@ fn observe_without_launcher(
         .map(|record| Process { pid: record.pid, start_time_ticks: record.start_time_ticks })
         .or_else(|| Process::find_init(cgroup?));
     if let Some(process @ Process { pid, start_time_ticks }) = process
-        && process.open()?.is_some()
+        && process.may_be_running()
     {
-        return Ok(ObservedState::Running { pid, start_time_ticks, limitation: None });
+        return ObservedState::Running { pid, start_time_ticks, limitation: None };
     }
 
     let exit_file = shared.exit_path(id);
-    Ok(match (process, recorded_exit(&exit_file)) {
+    match (process, recorded_exit(&exit_file)) {
         // No process and no exit status were found, but the file for the exit status exists. The
         // agent creates that file just before it sends the launch request, so the command may have
         // run.
@@ -308,7 +308,7 @@ fn observe_without_launcher(
         }
         (None, CommandExit::Unknown) => ObservedState::NotStarted,
         (_, exit) => ObservedState::Ended { exit, limitation: None },
-    })
+    }
 }
 
 fn demand(record: &ContainerRecord) -> ContainerDemand {

@@ -58,6 +58,23 @@ async fn containers_outlive_the_agent() {
     f.finish().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn record_with_an_impossible_id_does_not_stop_the_recovery() {
+    let f = Fixture::new().await;
+    let ids = ["a b", "launcher"];
+    let records = ids.map(|id| f.record(id, 0, 0)).to_vec();
+
+    let (mut f, observed) = f.restart(records).await;
+
+    for id in ids {
+        assert_eq!(observed[&ContainerId::from(id)], ObservedState::NotStarted);
+        f.containers.destroy(&id.into());
+        f.expect_destroyed(id).await;
+    }
+    assert_eq!(launcher_pids(&f.root).len(), 1);
+    f.finish().await;
+}
+
 /// Returns the pids of the launcher processes. Filters by process name, because the launcher's
 /// cgroup may also contain the zygote, a helper process from which containers are forked.
 fn launcher_pids(root: &str) -> Vec<i32> {

@@ -22,12 +22,8 @@ impl ContainerTask {
     /// Watches the process through a pidfd, because its launcher has died.
     pub(super) async fn watch_exit(&mut self, process: Process) {
         match ExitWatch::start(process) {
-            Ok(Some(watch)) => self.exit_watch = watch,
-            Ok(None) => self.handle_exit(self.recorded_exit()).await,
-            Err(error) => {
-                tracing::error!(%error, "could not watch for the exit of a container");
-                self.handle_exit(CommandExit::Unknown).await;
-            }
+            Some(watch) => self.exit_watch = watch,
+            None => self.handle_exit(self.recorded_exit()).await,
         }
     }
 
@@ -54,7 +50,7 @@ impl ContainerTask {
         }
 
         self.set_state(State::Ended);
-        self.exit_watch = ExitWatch::none();
+        self.exit_watch = ExitWatch::None;
 
         if !self.limitation_reported {
             cleanup.run(Step::ReadResults, self.shared.disks.measure_after_exit(&self.id)).await;
