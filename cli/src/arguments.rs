@@ -257,6 +257,9 @@ pub(crate) enum Command {
     MarkAgentGone {
         /// The agent's host, or its id as `mezzo agents` shows it.
         agent: String,
+        /// Proceed although the agent has the only copy of a built image.
+        #[arg(long)]
+        force: bool,
     },
     /// Kill an agent's tasks and stop offering its resources until it is reactivated.
     Drain(DrainArguments),

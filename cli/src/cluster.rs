@@ -98,6 +98,9 @@ pub(crate) enum ClusterCommand {
     Rm {
         /// Name or IP address of the machine, as `mezzo cluster ls` shows them.
         machine: String,
+        /// Proceed although the machine has the only copy of a built image.
+        #[arg(long)]
+        force: bool,
     },
 }
 
@@ -120,7 +123,7 @@ pub(crate) async fn cluster(global: &Global, command: ClusterCommand) -> Result<
         ClusterCommand::Acme(arguments) => crate::app::acme(global, arguments).await,
         ClusterCommand::Router(arguments) => crate::app::router_settings(global, arguments).await,
         ClusterCommand::Ls => members::list(global).await,
-        ClusterCommand::Rm { machine } => members::remove(global, &machine).await,
+        ClusterCommand::Rm { machine, force } => members::remove(global, &machine, force).await,
     }
 }
 

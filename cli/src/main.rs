@@ -152,7 +152,7 @@ async fn dispatch(
         Command::Masters => cluster::masters::list(global).await,
         #[cfg(feature = "daemons")]
         Command::Log(command) => daemon::registry::run(global, command).await,
-        Command::MarkAgentGone { agent } => cluster::gone::mark(global, &agent).await,
+        Command::MarkAgentGone { agent, force } => cluster::gone::mark(global, &agent, force).await,
         Command::Drain(arguments) => cluster::admin::drain(global, arguments).await,
         Command::Deactivate { agent } => cluster::admin::deactivate(global, &agent).await,
         Command::Reactivate { agent } => cluster::admin::reactivate(global, &agent).await,

@@ -1,4 +1,4 @@
-//! The wait of `mezzo drain` for the built images that only the drained agent has.
+//! The built images that only one agent has, which a drain or a removal of that agent endangers.
 
 use std::collections::BTreeSet;
 
@@ -18,7 +18,7 @@ use crate::output::findings::in_time;
 pub(crate) struct SoleCopies {
     client: Client,
     agent_id: String,
-    names: String,
+    images: Vec<KeptImage>,
 }
 
 impl SoleCopies {
@@ -35,7 +35,7 @@ impl SoleCopies {
             if images.is_empty() {
                 return Ok(None);
             }
-            Ok(Some(SoleCopies { client, agent_id: agent_id.to_owned(), names: names_of(&images) }))
+            Ok(Some(SoleCopies { client, agent_id: agent_id.to_owned(), images }))
         };
 
         in_time("the app scheduler", request).await.unwrap_or_else(|failure| {
@@ -49,12 +49,37 @@ impl SoleCopies {
 
     /// Names the images, for a dry run.
     pub(crate) fn preview(&self) {
-        note(&format!("dry run: no other active agent has {} yet", self.names));
+        note(&format!("dry run: no other active agent has {} yet", names_of(&self.images)));
+    }
+
+    /// Refuses to give the agent up while a drain could still save an image. Only warns with
+    /// `force`, or if the agent does not answer.
+    pub(crate) fn check_loss(mut self, force: bool) -> Result<(), Failure> {
+        // Another drained agent still serves its copy.
+        self.images.retain(|image| {
+            let mut others = image.holders.iter().filter(|holder| holder.agent_id != self.agent_id);
+            !others.any(|holder| holder.state.serves())
+        });
+        if self.images.is_empty() {
+            return Ok(());
+        }
+
+        let SoleCopies { agent_id, images, .. } = self;
+        let loss = format!("agent {agent_id} has the only copies of {}", names_of(&images));
+        if !force && images.iter().any(|image| image.state != ImageState::Lost) {
+            return Err(Failure::new(loss).hint(format!(
+                "nothing was changed; `mezzo drain {agent_id}` has another agent copy the images, \
+                 and --force gives them up"
+            )));
+        }
+
+        warn(&format!("{loss}; build these images again, or their apps may not start"));
+        Ok(())
     }
 
     /// Waits until another agent has each image. Fails as soon as no copy of an image is under way.
     pub(crate) async fn wait(&self) -> Result<(), Failure> {
-        note(&format!("waiting until another agent has {}", self.names));
+        note(&format!("waiting until another agent has {}", names_of(&self.images)));
 
         let verdict = watch(&self.client, async |client| {
             let images = needed_images(client, &self.agent_id).await?;

@@ -4,7 +4,7 @@ use mezzo_enrollment::{Holder, Machine, Member, Purpose};
 use mezzo_sdk::v1::AgentId;
 use serde::Serialize;
 
-use super::{client, now};
+use super::{client, gone, now};
 use crate::arguments::Global;
 use crate::client::find;
 use crate::cluster::masters;
@@ -52,7 +52,7 @@ pub(super) async fn list(global: &Global) -> Result<(), Failure> {
     output::print(global.output, &Vec::from_iter(members.into_iter().map(MachineRow::from)))
 }
 
-pub(super) async fn remove(global: &Global, name: &str) -> Result<(), Failure> {
+pub(super) async fn remove(global: &Global, name: &str, force: bool) -> Result<(), Failure> {
     let client = client(global)?;
     let members = client.machines().await?;
     let tokens = client.tokens().await?;
@@ -65,6 +65,9 @@ pub(super) async fn remove(global: &Global, name: &str) -> Result<(), Failure> {
 
     if !has_name(member, name) {
         check_reported_name(global, member, name).await?;
+    }
+    if is_agent(member) {
+        check_images(global, member, force).await?;
     }
 
     if member.is_master() {
@@ -115,6 +118,14 @@ async fn check_reported_name(global: &Global, member: &Member, name: &str) -> Re
 
     Err(Failure::new(format!("machine {name:?} no longer has the address {}", agent.hostname))
         .hint("pass its new address; `mezzo cluster ls` lists the machines"))
+}
+
+async fn check_images(global: &Global, member: &Member, force: bool) -> Result<(), Failure> {
+    let master = global.connect().await?;
+    for id in agents_of(global, member).await? {
+        gone::check_images(global, &master, &id, force).await?;
+    }
+    Ok(())
 }
 
 async fn mark_gone(global: &Global, member: &Member) -> Result<(), Failure> {

@@ -72,7 +72,7 @@ fn lose_files(fixture: &mut Fixture) -> Result<()> {
 
 fn lose_machine(fixture: &mut Fixture) -> Result<()> {
     fixture.agents[0].power_off()?;
-    fixture.operator().run(&["mark-agent-gone", "agent0"])?;
+    fixture.operator().run(&["mark-agent-gone", "agent0", "--force"])?;
     fixture.add_agent()?;
 
     wait_for_report_of_loss(fixture)?;

@@ -56,7 +56,9 @@ fn image_belongs_to_its_role_and_delays_a_drain() {
     assert_guest_is_excluded(&secured, &lookup, name);
 
     secured.expect(200, "ann", "POST", &format!("/mezzo/v1/image/pin?name={name}"), &Null);
-    assert_drain_fails(&secured, text(&request["task"]["agentId"]));
+    let agent = text(&request["task"]["agentId"]);
+    assert_drain_fails(&secured, agent);
+    assert_giving_up_needs_force(&secured, agent);
 
     secured.expect(204, "ann", "DELETE", &image, &Null);
     assert_eq!(secured.expect(200, "ops", "GET", IMAGES, &Null), json!([]));
@@ -101,13 +103,29 @@ fn assert_guest_is_excluded(secured: &Secured, lookup: &str, name: &str) {
 }
 
 fn assert_drain_fails(secured: &Secured, agent: &str) {
-    let flags = tls_flags(&secured.cluster.directory().display().to_string(), "ops");
-    let arguments = flags.iter().map(String::as_str).chain(["drain", agent, "--mark-gone"]);
+    let printed = run_as_operator(secured, &["drain", agent, "--mark-gone"], 1);
 
-    let drain = secured.cluster.mezzo(&Vec::from_iter(arguments)).expect("mezzo should run");
-
-    let printed = String::from_utf8_lossy(&drain.stderr);
-    assert_eq!(drain.status.code(), Some(1), "{printed}");
     assert!(printed.contains("only copies of shop/web: no other active agent"), "{printed}");
     assert!(printed.contains("nothing was drained"), "{printed}");
+}
+
+fn assert_giving_up_needs_force(secured: &Secured, agent: &str) {
+    let refusal = run_as_operator(secured, &["mark-agent-gone", agent], 1);
+    assert!(refusal.contains("only copies of shop/web"), "{refusal}");
+    assert!(refusal.contains("nothing was changed"), "{refusal}");
+
+    let warning = run_as_operator(secured, &["mark-agent-gone", agent, "--force"], 0);
+    assert!(warning.contains("only copies of shop/web; build"), "{warning}");
+}
+
+/// Checks the exit code of a command, and returns its stderr.
+fn run_as_operator(secured: &Secured, command: &[&str], code: i32) -> String {
+    let flags = tls_flags(&secured.cluster.directory().display().to_string(), "ops");
+    let arguments = flags.iter().map(String::as_str).chain(command.iter().copied());
+
+    let output = secured.cluster.mezzo(&Vec::from_iter(arguments)).expect("mezzo should run");
+
+    let printed = String::from_utf8_lossy(&output.stderr).into_owned();
+    assert_eq!(output.status.code(), Some(code), "{printed}");
+    printed
 }
