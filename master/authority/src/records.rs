@@ -198,7 +198,9 @@ impl Records {
     ) -> Result<Vec<Change>> {
         check_user_name(&name)?;
         if let Some(user) = self.users.get(&name) {
-            return Ok(vec![Change::User(name, Some(User { grant, ..user.clone() }))]);
+            let renewal = (grant != user.grant).then(|| self.renew_cutoff(now, user));
+            let change = Change::User(name, Some(User { grant, ..user.clone() }));
+            return Ok(renewal.into_iter().chain([change]).collect());
         }
         below(USERS_MAX, "users", self.users.len())?;
         let added_again_ms = Some(now.as_millis() as u64);

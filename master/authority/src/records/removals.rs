@@ -73,6 +73,15 @@ impl Records {
         Change::Cutoff(user.name.clone(), Some(cutoff))
     }
 
+    /// Notes a change of a user's rights in the roster, so that a restore cannot undo the change.
+    /// Ends no session.
+    pub(super) fn renew_cutoff(&self, now: Duration, user: &User) -> Change {
+        let earlier = self.roster.cutoffs.get(&user.name);
+        let added_again_ms = earlier.map_or(Some(0), |cutoff| cutoff.added_again_ms);
+        let cutoff = Cutoff { added_again_ms, until: self.revocation_end(now) };
+        Change::Cutoff(user.name.clone(), Some(cutoff))
+    }
+
     /// Deletes the revocations and CI logins whose certificates and sessions have expired.
     pub(crate) fn prune(&self, now: Duration) -> Vec<Change> {
         let Roster { revoked_keys, cutoffs, .. } = &self.roster;
@@ -84,7 +93,7 @@ impl Records {
     }
 
     /// Repeats the removals that this master's stored roster shows and the records lack. Restoring
-    /// an older backup would otherwise let those machines and users in again.
+    /// an older backup would otherwise bring those machines, users, rights and tokens back.
     pub(crate) fn repeat_removals(&self, now: Duration, stored: &Roster) -> Vec<Change> {
         let is_lost = |key: &Fingerprint| {
             stored.revoked_keys.get(key).is_some_and(|until| *until >= now.as_secs())
@@ -95,16 +104,21 @@ impl Records {
         let mut changes =
             Vec::from_iter(keys.map(|(key, until)| Change::RevokedKey(*key, Some(*until))));
         changes.extend(machines.flat_map(|member| self.remove_machine(now, member)));
+        let tokens = self.tokens.values().filter(|token| is_lost(&token.digest));
+        changes.extend(tokens.map(|token| token.revoke()));
 
-        // Only the cutoff shows the removal of a user whose logins are newer than the backup.
+        // Only the cutoff shows new rights, or the removal of a user without keys in the backup.
         let is_affected = |user: &&User| {
             user.keys.iter().any(is_lost) || self.lacks_cutoff(now, stored, &user.name)
         };
         for user in self.users.values().filter(is_affected) {
             // A user with other keys and other rights may be a namesake of a removed user.
-            let is_same_user = |grant| grant == &user.grant || !user.keys.iter().all(is_lost);
-            if stored.users.get(&user.name).is_some_and(is_same_user) {
-                changes.extend(self.revoke_keys(now, user, is_lost));
+            let has_lost_all_keys = !user.keys.is_empty() && user.keys.iter().all(is_lost);
+            if let Some(grant) = stored.users.get(&user.name)
+                && (*grant == user.grant || !has_lost_all_keys)
+            {
+                let user = User { grant: grant.clone(), ..user.clone() };
+                changes.extend(self.revoke_keys(now, &user, is_lost));
                 // A revoked login may have used a token that is unused in the backup.
                 changes.extend(self.revoke_tokens_of(&user.name));
             } else {

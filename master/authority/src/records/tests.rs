@@ -343,6 +343,23 @@ fn restore_does_not_revive_the_token_of_a_removed_namesake() {
 }
 
 #[test]
+fn restore_does_not_revive_a_revoked_token() {
+    let secret = Secret::generate();
+    let [mut current, mut restored] = [(); 2].map(|()| {
+        let mut cluster = Cluster::new();
+        let created = cluster.records.create_token(DAY, &secret, Purpose::Master, 60, Vec::new());
+        cluster.commit(|_, _| Ok(created?.1)).unwrap();
+        cluster
+    });
+    current.commit(|records, _| records.revoke_token(&secret.id())).unwrap();
+
+    let roster = current.records.roster();
+    restored.commit(|records, now| Ok(records.repeat_removals(now, roster))).unwrap();
+
+    assert!(matches!(restored.join(&secret, ["m"; 2], &[(Holder::Master, 1)]), Err(TokenRevoked)));
+}
+
+#[test]
 fn restore_with_an_old_roster_keeps_a_user_who_was_added_again() {
     let mut cluster = Cluster::new();
     cluster.add_user("ann").unwrap();

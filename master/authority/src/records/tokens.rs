@@ -7,6 +7,7 @@ use mezzo_access::Fingerprint;
 use mezzo_enrollment::{Purpose, Secret, TokenInfo};
 use serde::{Deserialize, Serialize};
 
+use super::removals::MARGIN;
 use super::{Change, Records, not_found};
 use crate::error::{AuthorityError, Result, below};
 
@@ -21,7 +22,7 @@ const RETENTION_SECS: u64 = 7 * 24 * 3600;
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct TokenRecord {
     pub(super) info: TokenInfo,
-    digest: Fingerprint,
+    pub(super) digest: Fingerprint,
     state: TokenState,
 }
 
@@ -118,9 +119,11 @@ impl Records {
         Ok((info, changes))
     }
 
+    /// Also revokes the digest like a key, so that the revocation survives a restore.
     pub(crate) fn revoke_token(&self, id: &str) -> Result<Vec<Change>> {
         let token = self.tokens.get(id).ok_or_else(|| not_found("token", id, "cluster token"))?;
-        Ok(vec![token.revoke()])
+        let until = token.info.expires + MARGIN.as_secs();
+        Ok(vec![token.revoke(), Change::RevokedKey(token.digest, Some(until))])
     }
 }
 

@@ -164,3 +164,21 @@ fn restore_repeats_revocations_and_keeps_other_logins() {
     assert_eq!(restored.logins().roster(), roster);
     assert_eq!(Vec::from_iter(restored.logins().list().map(|login| login.id)), [short_id(key(2))]);
 }
+
+#[test]
+fn restore_keeps_the_newer_rights() {
+    let secret = Secret::generate();
+    let [mut current, mut restored] = [(); 2].map(|()| Cluster::with_logins(&secret));
+    let old = current.logins().roster();
+    current.now += DAY;
+    restored.now += DAY;
+    current.set_roles(&["blog"]);
+
+    let roster = current.logins().roster();
+    assert_eq!(roster.cutoffs["ann"].added_again_ms, Some(0), "the sessions must stay valid");
+    assert!(current.records.repeat_removals(current.now, &old).is_empty());
+
+    restored.commit(|records, now| Ok(records.repeat_removals(now, &roster))).unwrap();
+    assert_eq!(restored.logins().roster().users, roster.users);
+    assert_eq!(restored.records.user("ann").unwrap().keys.len(), 2);
+}
