@@ -4,7 +4,7 @@
 //! schedulers, and count tasks, apps and services by the states that other commands show.
 
 mod cluster;
-pub(super) mod schedulers;
+mod schedulers;
 
 use mezzo_health::secrets::{self, MissingVersions};
 use mezzo_health::{

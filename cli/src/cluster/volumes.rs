@@ -2,17 +2,20 @@
 
 use std::collections::BTreeMap;
 
+use mezzo_access::SchedulerKind;
 use mezzo_apps_model::PathId;
+use mezzo_apps_model::api::{PREFIX, Volume};
 use mezzo_sdk::Agent;
 use mezzo_sdk::v1::agent::StoredVolume;
 use mezzo_sdk::v1::{AgentId, AgentInfo, Resource};
 use serde::Serialize;
 
-use super::status::schedulers;
 use crate::arguments::Global;
 use crate::client::agent_calls::Agents;
 use crate::client::find;
+use crate::client::scheduler::{Client, candidates};
 use crate::output::failure::{Failure, note};
+use crate::output::findings::in_time;
 use crate::output::{self, Row};
 use crate::task::usage::amount::{absent, bytes};
 
@@ -61,7 +64,7 @@ pub(crate) async fn volumes(global: &Global, arguments: VolumesArguments) -> Res
     rows.retain(|row| role.as_ref().is_none_or(|role| row.role == *role));
     rows.retain(|row| kind.as_ref().is_none_or(|kind| row.kind == kind));
     rows.sort_by(|a, b| (&a.name, &a.role, &a.agent).cmp(&(&b.name, &b.role, &b.agent)));
-    add_projects(global, &mut rows).await?;
+    let owners = add_projects(global, &mut rows).await;
 
     match command.unwrap_or(VolumesCommand::Ls) {
         VolumesCommand::Ls => output::print(global.output, &rows).and(outcomes.check()),
@@ -70,7 +73,10 @@ pub(crate) async fn volumes(global: &Global, arguments: VolumesArguments) -> Res
             outcomes
                 .check()
                 .map_err(|failure| failure.hint("name the volume's agent with --agent"))?;
-            remove(global, only_volume(&rows, &volume)?).await
+
+            let volume = only_volume(&rows, &volume)?;
+            check_ownership(&volume.name, owners)?;
+            remove(global, volume).await
         }
     }
 }
@@ -78,7 +84,15 @@ pub(crate) async fn volumes(global: &Global, arguments: VolumesArguments) -> Res
 /// An agent cannot tell an abandoned volume from that of a stopped service or a nightly job.
 async fn add_projects(global: &Global, rows: &mut [VolumeRow]) -> Result<(), Failure> {
     let frameworks = global.connect().await?.frameworks().await?;
-    let listed = schedulers::volumes(global, &frameworks).await;
+    if candidates(SchedulerKind::APPS, &frameworks).is_empty() {
+        return Ok(());
+    }
+
+    let request = async {
+        let client = Client::new(global, SchedulerKind::APPS, None).await?;
+        Ok(client.get::<Vec<Volume>>(&format!("{PREFIX}/volumes/")).await?)
+    };
+    let listed = in_time("the app scheduler", request).await?;
     let of_projects = listed.into_iter().filter(|volume| volume.of_project);
     let projects = BTreeMap::from_iter(of_projects.map(|volume| (volume.id, volume.app)));
 
@@ -86,6 +100,17 @@ async fn add_projects(global: &Global, rows: &mut [VolumeRow]) -> Result<(), Fai
         row.project = projects.get(&row.name).cloned();
     }
     Ok(())
+}
+
+/// Fails if a project may own the volume `name`, and [`add_projects`] could not tell.
+fn check_ownership(name: &str, owners: Result<(), Failure>) -> Result<(), Failure> {
+    match owners {
+        // Each persistence id of the app scheduler contains this character.
+        Err(failure) if name.contains('#') => Err(failure.hint(format!(
+            "{name} may belong to a project; repeat the command when the app scheduler answers"
+        ))),
+        _ => Ok(()),
+    }
 }
 
 /// Finds a volume by name. Refuses to guess, because a removal cannot be undone.
@@ -181,5 +206,20 @@ impl Row for VolumeRow {
                 (false, None) => "unused".to_owned(),
             },
         ]
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keeps_a_possible_project_volume_while_the_scheduler_is_silent() {
+        let of_project = "volume@4a74dcc6-3d52-4842-a724-d82dbf2015ff@shop#data";
+        let silence = || Err(Failure::new("the app scheduler did not answer"));
+
+        assert!(check_ownership(of_project, silence()).is_err());
+        assert!(check_ownership(of_project, Ok(())).is_ok());
+        assert!(check_ownership("notes", silence()).is_ok());
     }
 }

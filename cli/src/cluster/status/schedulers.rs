@@ -103,10 +103,7 @@ pub(super) fn stayed_apps(statuses: &[AppStatus]) -> Vec<Finding> {
 }
 
 /// Lists the volumes of apps and projects. The check `apps` reports a scheduler that fails.
-pub(in crate::cluster) async fn volumes(
-    global: &Global,
-    frameworks: &GetFrameworks,
-) -> Vec<Volume> {
+pub(super) async fn volumes(global: &Global, frameworks: &GetFrameworks) -> Vec<Volume> {
     let check = Check("volumes");
     let path = format!("{PREFIX}/volumes/");
     ask(global, frameworks, check, SchedulerKind::APPS, &path, |_| check.ok("listed")).await.items
