@@ -67,6 +67,7 @@ impl Scheduler {
                 return Err(Error::NotAdoptable(id.clone(), misfit));
             }
             steps.extend(workload.adoption_steps());
+            steps.extend(workload.newer_volumes(&self.cx));
         }
 
         Ok(steps.into_iter().map(|step| format!("{id}: {step}")).collect())

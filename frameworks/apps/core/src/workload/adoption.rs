@@ -206,6 +206,24 @@ impl Workload {
             .collect()
     }
 
+    /// Warns of each instance without a task whose index has got other volumes since the backup.
+    /// These volumes may also be an unfinished copy, so only a user can tell which data is current.
+    pub fn newer_volumes(&self, cx: &Context) -> Vec<String> {
+        let found = cx.kept.of_app(self.id()).filter(|kept| kept.was_found());
+        let rivals = found.filter(|kept| {
+            let slot = self.instances.slot((None, kept.index));
+            !slot.is_empty() && slot.iter().all(|own| own.is_resident() && own.is_idle())
+        });
+
+        let warnings = rivals.map(|KeptReservation { agent, index, .. }| {
+            format!(
+                "warning: {} has volumes for instance {index} that are newer than the backup, but the instance gets its earlier volumes; save the newer data before you run `mezzo app volumes rm`",
+                agent.hostname
+            )
+        });
+        warnings.collect()
+    }
+
     /// Accepts the running tasks as the app's instances.
     pub fn adopt(&mut self, cx: &mut Context) {
         if self.kind() == Kind::Job {

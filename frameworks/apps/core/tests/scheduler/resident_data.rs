@@ -128,6 +128,24 @@ fn adoption_after_a_restore_of_the_masters_keeps_the_moved_data() {
 }
 
 #[test]
+fn adoption_warns_of_a_start_on_the_volumes_from_before_a_move() {
+    let mut world = database();
+    let backup = world.records.clone();
+    succeed(&mut world, move_db());
+    let (agent, _) = world.volumes(DB).remove(0);
+
+    // No task shows which volumes are current, as after a loss of power.
+    world.update(DB, json!({"instances": 0}));
+    world.run(30.0);
+    world.restore(&backup);
+    world.run(60.0);
+
+    let steps = world.scheduler.plan_adoption(&id(DB)).unwrap();
+    let warning = format!("host{agent} has volumes for instance 0 that are newer than the backup");
+    assert!(steps.iter().any(|step| step.contains(&warning)), "{steps:?}");
+}
+
+#[test]
 fn refuses_a_compose_service_of_the_previous_release() {
     let mut service = with_image(resident(DB, 1), "db:1");
     service["labels"] = json!({COMPOSE_SERVICE_LABEL: "db"});
