@@ -289,6 +289,7 @@ impl Operations {
             for selector in Selector::of_owner(&owner, parts.view()) {
                 self.follow_schedule(selector, parts);
             }
+            self.schedules.end_review(&owner);
         } else {
             return false;
         }
@@ -359,8 +360,8 @@ impl Operations {
     /// passing reason, the next review tries again.
     fn follow_schedule(&mut self, selector: Selector, parts: &mut Parts) {
         let data = Data::of(&selector, parts.view());
-        self.schedules.note_set(&data, parts.cx);
-        let Some(policy) = self.schedules.policy(&data) else { return };
+        self.schedules.note_set(selector.owner(), &data, parts.cx);
+        let Some(policy) = self.schedules.policy(&data, parts.cx) else { return };
 
         let view = parts.view();
         let time = view.cx.time();
@@ -435,7 +436,7 @@ impl Operations {
         let data = Data::of(selector, view);
         let home = data.home()?;
         let set = data.describe(selector);
-        let policy = self.schedules.policy(&data);
+        let policy = self.schedules.policy(&data, view.cx);
         let policy = policy.as_ref();
         let record = Record::of(&data, time, view.cx);
 

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use mezzo_apps_model::Timestamp;
 use mezzo_apps_model::backup::{Backup, FailedBackup};
+use mezzo_backups::Keep;
 use serde::{Deserialize, Serialize};
 
 use crate::store::{Snapshot, Store, Table};
@@ -19,6 +20,9 @@ pub(crate) struct VolumeHistory {
     pub is_chosen: bool,
     /// The time at which the volume was first seen with its schedule.
     pub scheduled_since: Option<Timestamp>,
+    /// The retention of all schedules that the volume has had since a user last changed it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub keep: Option<Keep>,
     pub last_backup: Option<Backup>,
     pub last_failure: Option<FailedBackup>,
     /// True if the failed backup has disturbed no app, and may thus be repeated soon.

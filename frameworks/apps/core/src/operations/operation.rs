@@ -250,7 +250,9 @@ impl Operation {
         parts: &mut Parts,
     ) -> Result<(), Error> {
         match &mut self.work {
-            Work::Set(work) => work.complete(&self.id, &self.set, self.phase, result, parts)?,
+            Work::Set(work) => {
+                work.complete(&self.id, &self.set, self.phase, result, storages, parts)?
+            }
             Work::Access(access) => access.complete(&self.set.owner, storages, parts),
         }
         self.enter_next_phase(parts.cx);

@@ -17,7 +17,7 @@ use super::selector::Selector;
 use super::set_work::{BackupSettings, Purpose, SetWork, choice_for_move};
 use super::work::{Access, Work};
 use super::{OperationError, Operations, View};
-use crate::{Error, tenant};
+use crate::{Error, VolumeStanding, tenant};
 
 /// Maximum number of a team's running operations that have no volumes. The number of volumes limits
 /// the other operations.
@@ -134,9 +134,11 @@ impl Planner<'_> {
     }
 
     fn back_up(&self, id: &PathId, request: &StartBackup) -> Result<Vec<Order>, Error> {
+        self.check_rivals(id, request.volume.as_deref(), None)?;
+
         let mut orders = Vec::new();
         for (selector, data) in self.select(id, request.volume.as_deref()) {
-            let policy = self.operations.schedules.policy(&data);
+            let policy = self.operations.schedules.policy(&data, self.view.cx);
             let mut settings = settings_of(policy.as_ref(), Kind::Manual);
             settings.mode = request.mode.unwrap_or(settings.mode);
 
@@ -213,6 +215,7 @@ impl Planner<'_> {
         let StartMove { volume, from, to } = request;
         let is_on = |data: &Data, name: &str| data.home().is_some_and(|home| is_named(home, name));
 
+        self.check_rivals(id, volume.as_deref(), from.as_deref())?;
         let mut sets = self.select(id, volume.as_deref());
         if let Some(from) = from {
             sets.retain(|(_, data)| is_on(data, from));
@@ -244,6 +247,29 @@ impl Planner<'_> {
         data.check_source(selector, self.view)?;
         match data.silent_home(selector, self.view) {
             Some(home) => Err(OperationError::SilentSource(home.hostname.clone()).into()),
+            None => Ok(()),
+        }
+    }
+
+    /// Fails if a request covers a contested volume. No selector names such a volume, so the
+    /// request would succeed without it.
+    fn check_rivals(
+        &self,
+        id: &PathId,
+        name: Option<&str>,
+        agent: Option<&str>,
+    ) -> Result<(), OperationError> {
+        let View { sets, cx, .. } = self.view;
+        let of_project = cx.volumes.of_project(&id.parent().unwrap_or_default());
+        let mounted = of_project.filter(|volume| sets.users(volume).contains(id));
+
+        let rival = cx.volumes.within(id).chain(mounted).find(|volume| {
+            volume.standing == VolumeStanding::Rival
+                && name.is_none_or(|name| volume.key.to_string() == name)
+                && agent.is_none_or(|agent| is_named(&volume.agent, agent))
+        });
+        match rival.and_then(|rival| cx.volumes.doubt(&rival.key)) {
+            Some(doubt) => Err(OperationError::Unavailable(doubt.to_string())),
             None => Ok(()),
         }
     }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use mezzo_apps_model::backup::{Backup, FailedBackup};
 use mezzo_apps_model::{App, BackupPolicy, PathId, Timestamp};
+use mezzo_backups::Keep;
 
 use super::data::Data;
 use crate::catalog::within;
@@ -29,6 +30,8 @@ pub(super) struct Schedules {
     policies: BTreeMap<PathId, (PathId, BackupPolicy)>,
     /// The owners whose sets must be compared with their schedules.
     due: BTreeSet<PathId>,
+    /// The apps whose retention a user has changed since the last review, by owner.
+    new_retentions: BTreeMap<PathId, BTreeSet<PathId>>,
 }
 
 impl Schedules {
@@ -40,6 +43,12 @@ impl Schedules {
         });
         if self.policies.get(id) == entry.as_ref() {
             return;
+        }
+
+        if let (Some((_, old)), Some((owner, new))) = (self.policies.get(id), &entry)
+            && old.keep != new.keep
+        {
+            self.new_retentions.entry(owner.clone()).or_default().insert(id.clone());
         }
 
         self.due.extend(self.policies.remove(id).map(|(owner, _)| owner));
@@ -65,23 +74,42 @@ impl Schedules {
         Some(owner)
     }
 
+    /// Ends the review of an owner, whose sets have all been [noted](Self::note_set).
+    pub fn end_review(&mut self, owner: &PathId) {
+        self.new_retentions.remove(owner);
+    }
+
+    /// Returns the policy of a set. It keeps the snapshots that the set's former apps have kept, so
+    /// that a renamed or removed app lets no snapshot expire.
+    pub fn policy(&self, data: &Data, cx: &Context) -> Option<BackupPolicy> {
+        let defined = self.defined_policy(data)?;
+        let stored = data.volumes.iter().filter_map(|volume| cx.histories.get(&volume.id).keep);
+        Some(BackupPolicy { keep: stored.fold(defined.keep, Keep::union), ..defined })
+    }
+
     /// Returns the policy of the first of a set's apps that has a policy. It keeps the snapshots
     /// that any of the apps wants to keep.
-    pub fn policy(&self, data: &Data) -> Option<BackupPolicy> {
+    fn defined_policy(&self, data: &Data) -> Option<BackupPolicy> {
         let entries = data.apps().into_iter().filter_map(|app| self.policies.get(&app.id));
         let policies = entries.map(|(_, policy)| policy.clone());
         policies.reduce(|first, other| BackupPolicy { keep: first.keep.union(other.keep), ..first })
     }
 
-    /// Stores the time since which a set has had a schedule. Earlier times were not missed.
-    pub fn note_set(&self, data: &Data, cx: &mut Context) {
+    /// Stores the retention of a set, and the time since which the set has had a schedule. Earlier
+    /// times were not missed.
+    pub fn note_set(&self, owner: &PathId, data: &Data, cx: &mut Context) {
         let time = cx.time();
-        let is_scheduled = self.policy(data).is_some();
+        let changed = self.new_retentions.get(owner);
+        let is_changed =
+            changed.is_some_and(|ids| data.apps().iter().any(|app| ids.contains(&app.id)));
+        let policy = if is_changed { self.defined_policy(data) } else { self.policy(data, cx) };
+        let keep = policy.map(|policy| policy.keep);
 
         for volume in &data.volumes {
             cx.histories.edit(&volume.id, &mut cx.store, |history| {
                 let since = history.scheduled_since.map_or(time, |since| since.min(time));
-                history.scheduled_since = is_scheduled.then_some(since);
+                history.scheduled_since = keep.is_some().then_some(since);
+                history.keep = keep.or(history.keep);
             });
         }
     }

@@ -436,6 +436,7 @@ impl SetWork {
         set: &DataSet,
         phase: Phase,
         result: StepResult,
+        storages: &Storages,
         parts: &mut Parts,
     ) -> Result<(), Error> {
         let StepResult { report, pause } = result;
@@ -462,18 +463,38 @@ impl SetWork {
                     warning: report.warning,
                 };
                 let omission = SavedDefinitions::of(set, parts.view()).warning();
-                self.record_backup(backup, omission, parts.cx);
+                self.record_backup(backup, omission, storages, parts.cx);
             }
             _ => {}
         }
 
         if self.phases().ends_with(&[phase, Phase::Starting]) {
-            self.switch(parts)?;
+            self.switch(storages, parts)?;
         }
         Ok(())
     }
 
-    fn record_backup(&mut self, mut backup: Backup, omission: Option<String>, cx: &mut Context) {
+    /// Returns whether the role still has the storage with which this work has begun. Only the
+    /// snapshots in that storage count as backups.
+    fn has_current_storage(&self, storages: &Storages) -> bool {
+        self.storage.as_ref().is_some_and(|own| {
+            storages.get(&own.role).is_some_and(|current| current.has_place_of(own))
+        })
+    }
+
+    fn record_backup(
+        &mut self,
+        mut backup: Backup,
+        omission: Option<String>,
+        storages: &Storages,
+        cx: &mut Context,
+    ) {
+        if !self.has_current_storage(storages) {
+            let warning = "the snapshot is in the role's former storage; back up again";
+            self.backup = Some(Backup { warning: Some(warning.to_owned()), ..backup });
+            return;
+        }
+
         let ids = self.source.as_ref().map_or(&[][..], |source| &source.ids[..]);
         let earlier = ids.iter().filter_map(|id| cx.histories.get(id).last_backup);
         let loss = earlier.max_by_key(|old| old.bytes).and_then(|old| loss_warning(&old, &backup));
@@ -491,7 +512,7 @@ impl SetWork {
     }
 
     /// Gives the apps the new volumes, if there are any. No way leads back from here.
-    fn switch(&mut self, parts: &mut Parts) -> Result<(), Error> {
+    fn switch(&mut self, storages: &Storages, parts: &mut Parts) -> Result<(), Error> {
         let Some(destination) = &self.destination else { return Ok(()) };
         destination.check_switch(&self.selector, parts.view())?;
         let ids = destination.ids(parts.cx).ok_or(OperationError::Changed)?;
@@ -503,7 +524,8 @@ impl SetWork {
         if let Purpose::Restore(restoration) = &self.purpose {
             self.backup = Some(restoration.backup());
             // The snapshots of another project are no backups of this project.
-            let is_own = restoration.repository == Repository::of(self.selector.owner().as_str());
+            let is_own = restoration.repository == Repository::of(self.selector.owner().as_str())
+                && self.has_current_storage(storages);
             for id in &ids {
                 cx.histories.edit(id, &mut cx.store, |new| {
                     new.is_chosen = true;

@@ -2,12 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
+use std::sync::Arc;
 
 use mezzo_apps_model::{App, PathId, SAVE_ANONYMOUS_VOLUMES, VolumeKey};
 
 use super::mounts::distinct_indexes;
 use super::{Plan, Transition};
 use crate::project_volumes::ProjectVolumes;
+use crate::sets::VolumeSet;
 use crate::{Catalog, ProjectVolume};
 
 pub(crate) struct VolumeEffects<'a> {
@@ -46,6 +48,7 @@ impl<'a> VolumeEffects<'a> {
             sentences.extend(effects.ties());
             sentences.extend(effects.carried_tasks());
             sentences.extend(effects.warnings());
+            sentences.extend(effects.lost_schedules());
         }
         sentences
     }
@@ -142,6 +145,29 @@ impl<'a> VolumeEffects<'a> {
         let names = list(anonymous.map(|mount| &mount.name))?;
         Some(format!(
             "warning: a task of Mezzo 0.2 loses the files at these paths when it ends, and only the next task gets the volume: {names}; {SAVE_ANONYMOUS_VOLUMES}"
+        ))
+    }
+
+    /// Names the volumes that stay in use, but whose only schedule of backups leaves with an app.
+    fn lost_schedules(&self) -> Option<String> {
+        let removed = self.apps.iter().filter(|(_, new)| new.is_none()).filter_map(|(old, _)| *old);
+        let mut lost = keys_of(removed.filter(|app| app.mezzo.backup.is_some()));
+        if lost.is_empty() {
+            return None;
+        }
+
+        let remaining = self.new_apps().chain(self.other_apps());
+        let members = remaining.flat_map(|app| {
+            let shared = Arc::new(app.clone());
+            distinct_indexes(app).map(move |index| (shared.clone(), index))
+        });
+        let mut sets = VolumeSet::all(members);
+        sets.retain(|set| set.apps().all(|app| app.mezzo.backup.is_none()));
+        lost.retain(|key| sets.iter().any(|set| set.volumes.contains(key)));
+
+        let names = list(lost)?;
+        Some(format!(
+            "warning: the backups of {names} end, because only a removed app has a schedule; give another app a schedule with --backup or x-mezzo.backup"
         ))
     }
 

@@ -1,6 +1,6 @@
 //! Storages, backups and their schedules.
 
-use mezzo_apps_core::{Command, OperationRequest};
+use mezzo_apps_core::{Change, Command, OperationRequest, Source};
 use mezzo_apps_model::backup::{ForgetBackups, Phase, StartBackup};
 use mezzo_apps_model::{App, BackupMode};
 use mezzo_backups::{Action, ErrorKind, Kind, Step};
@@ -15,9 +15,10 @@ use crate::operations::{
     home, latest_snapshot, operation, places, refusal, run_until, run_until_step, running, shop,
     start, storage, succeed, tasks, writer,
 };
+use crate::projects::{file, release};
 use crate::steps::Fault;
 use crate::steps::Work::{Check, Commit, Snapshot, Upload};
-use crate::world::{World, app, id};
+use crate::world::{World, app, by_ann, id};
 
 const HOUR_SECONDS: f64 = 3600.0;
 
@@ -62,6 +63,21 @@ fn snapshot_that_is_removed_or_in_a_former_storage_is_no_backup() {
     succeed(&mut world, back_up());
     succeed(&mut world, OperationRequest::SetStorage(storage("other")));
     assert_eq!(backups(&world).last_backup, None);
+}
+
+#[test]
+fn backup_that_ends_in_a_former_storage_is_no_backup() {
+    let mut world = shop();
+    world.steps.faults.insert(Commit, Fault::Hangs);
+    let backup = start(&mut world, back_up());
+    run_until_step(&mut world, Commit);
+    succeed(&mut world, OperationRequest::SetStorage(storage("other")));
+
+    world.steps.faults.clear();
+    let ended = finish(&mut world, &backup);
+
+    assert_eq!(backups(&world).last_backup, None);
+    assert!(ended.backup.unwrap().warning.unwrap().contains("former storage"));
 }
 
 #[test]
@@ -278,6 +294,60 @@ fn schedule_survives_a_failover_and_an_apply_that_names_none() {
     let Action::Commit { keep, .. } = &world.steps.history.last().unwrap().action else { panic!() };
     assert_eq!(*keep, "7d,4w".parse().ok());
     assert!(!backups(&world).overdue);
+}
+
+/// Returns a writer of the volume `files`, with this value of `mezzo.backup`.
+fn scheduled(name: &str, backup: Value) -> Value {
+    let mut app = writer(name, &["files"]);
+    app["mezzo"]["backup"] = backup;
+    app
+}
+
+/// Returns the retention with which the next scheduled backup removes snapshots.
+fn next_retention(world: &mut World) -> String {
+    world.steps.history.clear();
+    world.run(1.5 * HOUR_SECONDS);
+
+    let mut actions = world.steps.history.iter().map(|step| &step.action);
+    let keep = actions.find_map(|action| match action {
+        Action::Commit { keep, .. } => *keep,
+        _ => None,
+    });
+    keep.unwrap().to_string()
+}
+
+#[test]
+fn retention_outlasts_a_rename_and_a_removal_until_a_user_changes_it() {
+    let renamed = "/shop/postgres";
+    let mut world = running(&[scheduled(DB, json!({"cron": "@hourly", "keep": "12m"}))]);
+    add_storage(&mut world);
+    assert_eq!(next_retention(&mut world), "12m");
+
+    release(&mut world, &[scheduled(renamed, json!("@hourly"))]);
+    assert_eq!(next_retention(&mut world), "7d,4w,12m");
+
+    world.change(Change::RemoveApp(id(renamed)));
+    world.run(60.0);
+    world.fail_over();
+    world.put(&[scheduled(DB, json!("@hourly"))]);
+    assert_eq!(next_retention(&mut world), "7d,4w,12m");
+
+    world.put(&[scheduled(DB, json!({"cron": "@hourly", "keep": "3d"}))]);
+    assert_eq!(next_retention(&mut world), "3d");
+}
+
+#[test]
+fn plan_warns_if_a_mounted_volume_loses_its_schedule_with_an_app() {
+    let world = running(&[scheduled(DB, json!("@hourly"))]);
+    let warns = |app: Value| {
+        let plan = world.plan(file(&world, &[app]), by_ann(Source::File)).unwrap();
+        let effects = world.scheduler.effects(&plan, false);
+        effects.iter().any(|effect| effect.starts_with("warning: the backups of files end"))
+    };
+
+    assert!(warns(writer("/shop/postgres", &["files"])));
+    assert!(!warns(scheduled("/shop/postgres", json!("@daily"))));
+    assert!(!warns(scheduled(DB, json!("off"))));
 }
 
 #[test]

@@ -3,14 +3,14 @@
 use mezzo_apps_core::{Change, Command, OperationRequest};
 use mezzo_apps_model::PathId;
 use mezzo_apps_model::api::VolumeState::{Replaced, Used};
-use mezzo_apps_model::backup::{Operation, Phase, StartMove};
+use mezzo_apps_model::backup::{Operation, Phase, StartBackup, StartMove};
 use mezzo_backups::ErrorKind;
 use serde_json::json;
 
 use crate::data_owner::volumes;
 use crate::operations::{
     DB, WEB, add_storage, assert_no_remains, await_failure, back_up, backups, copy, finish,
-    history, home, latest_snapshot, move_db, operation, places, report_clients, run_until,
+    history, home, latest_snapshot, move_db, operation, places, refusal, report_clients, run_until,
     run_until_step, running, shop, start, succeed, tasks, unfinished, writer,
 };
 use crate::steps::Fault;
@@ -365,4 +365,24 @@ fn apps_do_not_return_to_their_old_volumes_on_a_deactivated_agent() {
 
     let error = world.keep(old).unwrap_err();
     assert!(error.to_string().contains("mezzo reactivate"), "{error}");
+}
+
+#[test]
+fn contested_set_is_refused_instead_of_left_out() {
+    let mut world = running(&[writer(DB, &["files"]), writer(WEB, &["cache"])]);
+    add_storage(&mut world);
+    succeed(&mut world, move_db());
+
+    // The old volume still exists, and a user may have returned to it since the backup.
+    world.restore(&world.records.clone());
+    world.run(60.0);
+    assert!(world.held().is_empty());
+
+    let from = Some(format!("host{}", home(&world)));
+    let drain = OperationRequest::Move(PathId::root(), StartMove { from, ..StartMove::default() });
+    let of_project = OperationRequest::BackUp(id("/shop"), StartBackup::default());
+    for request in [drain, of_project, move_db(), back_up()] {
+        assert!(refusal(&mut world, request).contains("mezzo app volumes keep"));
+    }
+    succeed(&mut world, OperationRequest::BackUp(id(WEB), StartBackup::default()));
 }

@@ -21,7 +21,7 @@ use crate::projects;
 use crate::steps::{Fault, Work};
 use crate::world::{Records, World, app, id, job, resident};
 
-const SAMPLES: [&str; 16] = [
+const SAMPLES: [&str; 17] = [
     include_str!("records/1.tsv"),
     include_str!("records/2.tsv"),
     include_str!("records/3.tsv"),
@@ -38,6 +38,7 @@ const SAMPLES: [&str; 16] = [
     include_str!("records/14.tsv"),
     include_str!("records/15.tsv"),
     include_str!("records/16.tsv"),
+    include_str!("records/17.tsv"),
 ];
 /// Fields that are still read, but no longer written.
 const FORMER_FIELDS: [&str; 2] = ["step", "workload/hold/Paused"];
