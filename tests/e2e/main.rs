@@ -18,6 +18,7 @@ mod drivers;
 mod enrollment;
 mod exec;
 mod false_alarms;
+mod first_week;
 mod framework;
 mod https;
 mod images;

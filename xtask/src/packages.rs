@@ -144,7 +144,7 @@ pub const CLIENTS: &[Package] = &[
 /// Packages for the applications of the suite `compose`.
 pub const COMPOSE: &[Package] = &[PEBBLE, PYTHON_VENV];
 
-/// Packages for the images of the suite `shop`.
+/// Packages for the images of the suites `shop` and `first-week`.
 pub const SHOP: &[Package] = &[PYTHON_VENV];
 
 /// Packages for the client of the suite and the benchmark `postgres`.

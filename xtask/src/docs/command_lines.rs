@@ -36,7 +36,8 @@ pub fn check(reference: &str, pages: &[&Path]) -> Result<()> {
 fn find(text: &str) -> Vec<Vec<&str>> {
     let mut commands = Vec::new();
     for piece in text.split(['\n', '`', '(', ')', '|']) {
-        let mut words = piece.split_whitespace().skip_while(|word| matches!(*word, "$" | "sudo"));
+        let is_prefix = |word: &&str| word.ends_with('$') || *word == "sudo";
+        let mut words = piece.split_whitespace().skip_while(is_prefix);
         if words.next() == Some("mezzo") {
             commands.push(Vec::from_iter(words.take_while(|word| !matches!(*word, "--" | "#"))));
         }

@@ -40,6 +40,8 @@ pub enum Suite {
     DeliberateBugs,
     /// Operate a web shop with PostgreSQL on six machines, under load
     Shop,
+    /// Run the commands of the pages in docs/first-week on a joined cluster, in order
+    FirstWeek,
     /// Keep the data of projects through faults, and move PostgreSQL from Docker and back
     Volumes,
     /// Back up, restore and move databases with restic and SeaweedFS, with faults
@@ -189,7 +191,7 @@ impl Suite {
                 prebuilt::require_manager().context("install micromamba first")?;
                 host::prepare_to_test(&[BUILDS])
             }
-            Suite::Shop => {
+            Suite::Shop | Suite::FirstWeek => {
                 prebuilt::require_manager().context("install micromamba first")?;
                 host::prepare_to_test(&[SHOP])
             }
@@ -258,6 +260,7 @@ impl Suite {
             | Suite::Costs
             | Suite::DeliberateBugs
             | Suite::Shop
+            | Suite::FirstWeek
             | Suite::Volumes
             | Suite::Backups
             | Suite::Builds
