@@ -219,7 +219,8 @@ impl Scheduler {
         warnings.extend(of_segments.map(|text| format!("warning: {text}")));
 
         if let Some(AllowFrom::Roles(roles)) = app.allowed_clients().as_deref() {
-            if roles.contains(UNRESERVED_ROLE) {
+            // A gang allows its own role by itself.
+            if roles.contains(UNRESERVED_ROLE) && app.mezzo.allow_from.is_some() {
                 warnings.push(format!(
                     "{id} allows the role '*', which is not a wildcard; see --allow-from-all"
                 ));
