@@ -45,7 +45,8 @@ mod thousand_seeds {
 
 #[test]
 fn same_seed_gives_same_trace() {
-    deterministic::check(|| run_gangs(0, STEPS, true))
+    // This seed is short, and still has a reservation.
+    deterministic::check(|| run_gangs(6, STEPS, true))
         .unwrap_or_else(|difference| panic!("{difference}"));
 }
 
