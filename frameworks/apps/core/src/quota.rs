@@ -99,6 +99,12 @@ impl Quotas {
         usages.any(|usage| usage.is_preemptible)
     }
 
+    /// Returns whether a preemptible role uses some of a resource.
+    pub(crate) fn has_preemptible_use(&self, resource: &ResourceName) -> bool {
+        let mut usages = self.roles.values().filter(|usage| usage.is_preemptible);
+        usages.any(|usage| amount(&usage.consumed, resource).is_some_and(|used| !used.is_zero()))
+    }
+
     /// Subtracts `freed` from the consumption of `role` and its ancestors.
     pub(crate) fn release(&mut self, role: &str, freed: &Quantities) {
         for role in role_and_ancestors(role) {

@@ -14,8 +14,9 @@ use crate::queue::Need;
 use crate::trial::GangMisfit;
 use crate::workload::Workload;
 
-/// Maximum launch delay through which a run keeps its turn. A later gang would otherwise take the
-/// agents of each retry, and a longer delay would leave them idle.
+/// Maximum launch delay, and maximum time for the end of an attempt, through which a run keeps its
+/// turn. A later gang would otherwise take the agents of each retry, and a longer time would leave
+/// them idle.
 pub(crate) const SHORT_DELAY: Duration = Duration::from_secs(60);
 /// Time for which a run tries without a reservation, however old its request is. Most retries and
 /// queued runs start within that time.
@@ -43,7 +44,7 @@ impl WaitingRuns {
         app.gang()?;
 
         let is_ready = need.is_some_and(|need| need.count > 0) && job.delay(now) <= SHORT_DELAY;
-        let is_due = is_ready || job.is_committing() || (job.awaits_teardown() && !is_held);
+        let is_due = is_ready || job.is_committing() || (job.awaits_teardown(now) && !is_held);
         let due = is_due.then_some(job.first_active_run()?.started_at);
         let later = Vec::from_iter(job.queued_runs().map(|run| run.started_at));
         (due.is_some() || !later.is_empty()).then(|| WaitingRuns { app: app.clone(), due, later })
@@ -60,7 +61,7 @@ struct Entry {
     misfit: Option<(GangMisfit, u64)>,
     /// Number of the due run's reservations that have reached their limit.
     expiries: u32,
-    /// True if the master would evict tasks for the whole gang.
+    /// True if a guarantee covers the whole gang, and evictions could make room.
     may_evict: bool,
 }
 
@@ -129,7 +130,7 @@ impl RunQueue {
         }
     }
 
-    /// Stores whether a guarantee covers a gang. Returns true if that has changed.
+    /// Stores whether evictions could start a gang. Returns true if that has changed.
     pub fn set_may_evict(&mut self, id: &PathId, may_evict: bool) -> bool {
         let Some(entry) = self.entries.get_mut(id) else { return false };
         std::mem::replace(&mut entry.may_evict, may_evict) != may_evict

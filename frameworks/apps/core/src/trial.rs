@@ -27,7 +27,7 @@ use mezzo_types::{AgentId, NetworkMode, Quantities, Resources};
 
 pub(crate) use app_usage::AppUsage;
 use findings::{Cause, Findings};
-pub(crate) use gang::{GangTrial, Places, gang_may_evict};
+pub(crate) use gang::{GangTrial, Places, gang_has_victims};
 pub(crate) use gang_misfit::GangMisfit;
 pub use listing::Listing;
 use misfit::{Closest, Misfit};

@@ -43,6 +43,7 @@ use mezzo_apps_model::{App, Job, OneOff, PathId, Promote};
 use mezzo_instances::Stop;
 use mezzo_proto::v1::TaskState;
 use mezzo_toolkit::Placement;
+use mezzo_types::Now;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use conditions::Awaited;
@@ -492,7 +493,12 @@ impl Workload {
     }
 
     /// Returns whether a gang's first active run waits only for the end of an attempt's last tasks.
-    pub fn awaits_teardown(&self) -> bool {
+    /// A task may never end, so this holds only for a short time.
+    pub fn awaits_teardown(&self, now: Now) -> bool {
+        if self.gang_wait.is_teardown_late(now) {
+            return false;
+        }
+
         let runs = &self.record.runs;
         let attempt = self.record.attempt.as_ref().zip(self.app().mezzo.job.as_ref());
         attempt.is_some_and(|(attempt, job)| {
@@ -523,9 +529,9 @@ impl Workload {
         }
 
         gang_attempt::stop_ranks(&mut self.instances, cx);
-        if self.instances().next().is_none()
-            && let Some(attempt) = self.record.attempt.take()
-        {
+        if self.instances().next().is_some() {
+            self.gang_wait.note_teardown(&self.instances.target().app.id, cx);
+        } else if let Some(attempt) = self.record.attempt.take() {
             let sequel = attempt.conclude(job, &mut self.record.runs, &mut self.instances, cx);
             let app = &self.instances.target().app;
             match sequel {

@@ -10,7 +10,7 @@ use crate::gang_reservation::{GangReservation, Origin};
 use crate::queue::Need;
 use crate::quota::{CHECK_INTERVAL, Quotas};
 use crate::timers::Timer;
-use crate::trial::gang_may_evict;
+use crate::trial::gang_has_victims;
 
 impl Scheduler {
     /// Returns the calls that ask for offers before the round is stored, if a task has ended and an
@@ -111,7 +111,7 @@ impl Scheduler {
         let relieved = self.gang_reservation.relieve(self.cx.now, &quotas);
         for (need, offers) in self.queue.iter().filter(|(need, _)| !need.is_delayed) {
             let id = &need.app.id;
-            if self.run_queue.set_may_evict(id, gang_may_evict(&need.app, &relieved, &self.cx)) {
+            if self.run_queue.set_may_evict(id, gang_has_victims(&need.app, &relieved, &self.cx)) {
                 GangReservation::await_overdue(id, &self.run_queue, &mut self.cx);
             }
 

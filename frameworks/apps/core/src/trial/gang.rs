@@ -6,7 +6,7 @@ use mezzo_apps_model::App;
 use mezzo_toolkit::{
     AcceptedResources, Demand, ListedAgent, Mismatch, OfferPool, Placement, Rejections,
 };
-use mezzo_types::{AgentId, Quantities, Resources, UNRESERVED_ROLE};
+use mezzo_types::{AgentId, Quantities, ResourceName, Resources, UNRESERVED_ROLE};
 
 use super::gang_misfit::{GangMisfit, Shortfall};
 use super::relief::relieve;
@@ -210,10 +210,24 @@ impl<'a> GangTrial<'a> {
 
 /// Returns whether `app` is a gang, and a guarantee covers all its tasks. An eviction for a part of
 /// them would be in vain.
-pub(crate) fn gang_may_evict(app: &App, quotas: &Quotas, cx: &Context) -> bool {
+fn gang_may_evict(app: &App, quotas: &Quotas, cx: &Context) -> bool {
     let Some(gang) = app.gang() else { return false };
     let needed = quantities_of(&app.demand(), gang.size);
     cx.config.preempt
         && !quotas.is_preemptible(&app.role)
         && quotas.guarantees_against(&app.role, UNRESERVED_ROLE, &needed)
+}
+
+/// Returns whether a gang may evict tasks, and has a claim to its main resource that only evictions
+/// can meet soon. A guarantee of memory is no reason to take GPUs before other gangs.
+pub(crate) fn gang_has_victims(app: &App, quotas: &Quotas, cx: &Context) -> bool {
+    let Some(gang) = app.gang() else { return false };
+    let needed = quantities_of(&app.demand(), gang.size);
+    let has_gpus = !needed.get(&ResourceName::GPUS).is_zero();
+    let main = if has_gpus { ResourceName::GPUS } else { ResourceName::CPUS };
+
+    let claim = Quantities::from_iter([(main.clone(), needed.get(&main))]);
+    gang_may_evict(app, quotas, cx)
+        && quotas.guarantees_against(&app.role, UNRESERVED_ROLE, &claim)
+        && quotas.has_preemptible_use(&main)
 }

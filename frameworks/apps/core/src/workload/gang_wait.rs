@@ -17,6 +17,7 @@ use super::delays::backoff_policy;
 use super::gang_plan::GangPlan;
 use crate::context::Context;
 use crate::offer::Offer;
+use crate::run_queue::SHORT_DELAY;
 use crate::timers::{AppTimer, Timer};
 
 /// The pauses between tries that have started nothing. They keep a lasting conflict from becoming a
@@ -34,6 +35,8 @@ pub(super) struct GangWait {
     conflict: Option<String>,
     /// True from a COMMIT until its result.
     awaits_result: bool,
+    /// The time at which the last attempt has taken too long to end.
+    teardown_deadline_ns: Option<u64>,
     /// The delay after failed attempts.
     failures: Backoff,
     pauses: Backoff,
@@ -77,7 +80,20 @@ impl GangWait {
         }
     }
 
+    /// Notes that an attempt cannot go on, but still has tasks.
+    pub fn note_teardown(&mut self, app: &PathId, cx: &mut Context) {
+        if self.teardown_deadline_ns.is_none() {
+            self.teardown_deadline_ns = Some(cx.now.plus(SHORT_DELAY));
+            cx.set_timer(Timer::App(app.clone(), AppTimer::Gang), Some(SHORT_DELAY));
+        }
+    }
+
+    pub fn is_teardown_late(&self, now: Now) -> bool {
+        self.teardown_deadline_ns.is_some_and(|deadline_ns| now.reached(deadline_ns))
+    }
+
     pub fn note_commit(&mut self) {
+        self.teardown_deadline_ns = None;
         self.room.clear();
         self.declined.clear();
         self.conflict = None;

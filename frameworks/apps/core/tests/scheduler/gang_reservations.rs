@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mezzo_apps_core::{Change, Command, Config, Input, Request, Source, WaitingTask};
+use mezzo_apps_core::{Change, Command, Config, Input, QuotaUsage, Request, Source, WaitingTask};
 use mezzo_proto::v1;
 use mezzo_proto::v1::TaskState::{TaskFailed, TaskFinished};
 use mezzo_toolkit::{Demand, Statement};
@@ -343,12 +343,19 @@ fn time_behind_an_earlier_run_counts_as_waiting() {
 }
 
 #[test]
-fn guaranteed_gang_evicts_without_a_wait() {
+fn guaranteed_gang_skips_the_wait_only_if_it_has_victims() {
     let mut world = World::with(2, 0, Config { preempt: true, ..Config::default() });
     network::enable(&mut world);
     world.cluster.cpu_guarantee = Some(64.0);
     let mut world = starve(world);
     world.run(2.0);
+    assert!(!waits(&world, TRAIN)[0].contains("keeps resources"));
+
+    let mut quotas = world.cluster.quotas();
+    let victims = QuotaUsage { is_preemptible: true, ..quotas.roles[ROLE].clone() };
+    quotas.roles.insert("batch".to_owned(), victims);
+    world.deliver(Input::Quotas(quotas));
+    world.run(1.0);
 
     let evicting = world.cluster.demands.iter().filter(|demand| demand.preempt());
     assert_eq!(evicting.filter(|demand| demand.agent_id.is_some()).count(), 2);

@@ -285,6 +285,20 @@ fn retry_keeps_its_place_before_a_later_gang() {
 }
 
 #[test]
+fn rank_that_never_ends_blocks_later_gangs_only_for_a_minute() {
+    let mut world = cluster(4);
+    request(&mut world, gang(2, 1));
+    let ranks = world.ids(TRAIN);
+    world.cluster.delay_exit(&ranks[1], 86_400_000);
+    world.cluster.report(&ranks[0], TaskFailed);
+
+    request(&mut world, named_gang("/later", 2));
+    assert_eq!(task_counts(&world, [TRAIN, "/later"]), [1, 0]);
+    world.run(61.0);
+    assert_eq!(task_counts(&world, [TRAIN, "/later"]), [1, 2]);
+}
+
+#[test]
 fn run_that_has_just_ended_is_kept() {
     let mut world = cluster(1);
     request(&mut world, gang(1, 0));
