@@ -2,14 +2,16 @@
 //!
 //! | module | purpose |
 //! |---|---|
-//! | `help` | the groups of commands in `mezzo --help` |
+//! | `help` | the groups of commands, and the place of the connection flags in the help |
 //! | `local_file` | `--file`, which sends a local file to a task |
+//! | `plurals` | the singular and the plural of commands |
 //! | `secret_file` | `--secret-file`, which mounts a secret in a task |
 //! | `values` | value parsers that several commands share |
 
 pub(crate) mod external_volume;
 mod help;
 pub(crate) mod local_file;
+mod plurals;
 pub(crate) mod secret_file;
 pub(crate) mod values;
 
@@ -71,11 +73,26 @@ pub(crate) struct Arguments {
     pub(crate) command: Command,
 }
 
-/// Returns the definition of [`Arguments`] with the grouped help.
+/// Returns the definition of [`Arguments`] with the layout of the help, and the plurals.
 pub(crate) fn command_line() -> clap::Command {
     let mezzo = Arguments::command();
     let template = help::template(&mezzo);
-    mezzo.help_template(template)
+    plurals::add_aliases(help::list_connection_flags_once(mezzo)).help_template(template)
+}
+
+/// Returns `mezzo` and every command below it, each with the flags that it inherits.
+#[cfg(test)]
+pub(crate) fn all_commands() -> Vec<clap::Command> {
+    let mut mezzo = command_line().disable_help_subcommand(true);
+    mezzo.build();
+
+    let mut commands = Vec::new();
+    let mut pending = vec![mezzo];
+    while let Some(command) = pending.pop() {
+        pending.extend(command.get_subcommands().cloned());
+        commands.push(command);
+    }
+    commands
 }
 
 /// Options of every command that talks to a master.
@@ -102,8 +119,8 @@ pub(crate) struct Global {
     pub(crate) identity: IdentityFlags,
 
     /// Output format.
-    #[arg(long, value_enum, value_name = "FORMAT", global = true, default_value_t = Format::Table)]
-    #[arg(help_heading = "Output")]
+    #[arg(short, long, value_enum, value_name = "FORMAT", default_value_t = Format::Table)]
+    #[arg(global = true, help_heading = "Output")]
     pub(crate) output: Format,
 
     /// The identity from `MEZZO_LOGIN`, which replaces the flags.
@@ -418,7 +435,16 @@ mod tests {
 
     #[test]
     fn command_line_is_consistent() {
-        Arguments::command().debug_assert();
+        command_line().debug_assert();
+    }
+
+    #[test]
+    fn every_output_flag_has_a_short_form() {
+        for command in all_commands() {
+            for flag in command.get_arguments().filter(|flag| flag.get_long() == Some("output")) {
+                assert_eq!(flag.get_short(), Some('o'), "{}", command.get_name());
+            }
+        }
     }
 
     /// clap would store both values under one id, and panic when it reads the wrong type.
@@ -436,10 +462,15 @@ mod tests {
         }
     }
 
+    fn help_of(subcommand: &str) -> String {
+        let line = format!("mezzo {subcommand} -h");
+        command_line().try_get_matches_from(line.split(' ')).expect_err("help").to_string()
+    }
+
     #[test]
     fn help_lists_own_flags_before_connection_flags() {
-        let help = Arguments::try_parse_from(["mezzo", "run", "-h"]).expect_err("help").to_string();
-        let parts = ["Arguments:", "--detach", "Health check:", "Connection:", "--tls-ca"];
+        let help = help_of("run");
+        let parts = ["Arguments:", "--detach", "Health check:", "Output:", "Connection flags"];
         assert!(parts.map(|part| help.find(part).expect(part)).is_sorted(), "{help}");
     }
 
@@ -460,9 +491,8 @@ mod tests {
             ("log inspect", false, true),
             ("ps", true, true),
         ] {
-            let line = format!("mezzo {subcommand} -h");
-            let help = Arguments::try_parse_from(line.split(' ')).expect_err("help").to_string();
-            assert_eq!(help.contains("Connection:"), has_connection, "{help}");
+            let help = help_of(subcommand);
+            assert_eq!(help.contains("\nConnection"), has_connection, "{help}");
             assert_eq!(help.contains("Output:"), has_output, "{help}");
         }
     }

@@ -181,7 +181,7 @@ async fn dispatch(
         #[cfg(feature = "daemons")]
         Command::HashSecret => daemon::secret::hash(),
         Command::Version => output::print_raw(&Arguments::command().render_version()),
-        Command::Completion(arguments) => output::completion::print(&arguments),
+        Command::Completion(arguments) => output::completion::print(&arguments).await,
     };
     result.map(|()| 0)
 }

@@ -1,4 +1,4 @@
-//! The output of all commands. A list on stdout is a plain table for people, or an array of flat
+//! The output of all commands. A list on stdout is a plain table for people, or an array of
 //! objects for programs.
 //!
 //! | module | purpose |
@@ -40,13 +40,13 @@ const PLACEHOLDER: &str = "|";
 pub(crate) enum Format {
     /// Human-readable columns; may change between versions.
     Table,
-    /// An array of flat objects; fields may be added but are never renamed or removed.
+    /// For programs; fields may be added but are never renamed or removed.
     Json,
 }
 
-/// An item of a list. `Serialize` gives its JSON form: a flat object in which absent values are
-/// null. Field names end in their unit, as in `duration_seconds`. A field with several entries
-/// holds a list of such objects.
+/// An item of a list. `Serialize` gives its JSON form: an object in which absent values are null.
+/// Field names end in their unit, as in `duration_seconds`. `docs/reference/commands.md` has the
+/// rules.
 pub(crate) trait Row: Serialize {
     const HEADINGS: &'static [&'static str];
     /// Headings of the columns that the table omits if all their cells are empty.

@@ -122,10 +122,10 @@ fn generate(
     alerts::check_names(&metrics)?;
 
     let commands = reference::commands(&binaries.join("mezzo"), &[])?;
+    reference::check_recorded_commands(&commands)?;
     command_lines::check(&commands, listed)?;
 
     let pages = [
-        ("commands", commands),
         ("calls", reference::calls()?),
         ("reasons", reference::reasons()?),
         ("permissions", reference::permissions()?),

@@ -1,9 +1,12 @@
-//! The top-level help, which groups the commands by purpose.
+//! The layout of the help. `mezzo --help` groups the commands by purpose, and lists the connection
+//! flags for all of them.
 //!
 //! clap has only one heading for subcommands, so a template replaces its list. The commands are not
 //! hidden, and stay available to completions and suggestions.
 
-use clap::Command;
+use clap::{Arg, Command};
+
+use super::hidden_connection_flags;
 
 /// Title and commands of each group, in the order of the help. Commands that a build lacks are
 /// skipped.
@@ -18,9 +21,14 @@ const GROUPS: &[(&str, &[&str])] = &[
         &["drain", "deactivate", "reactivate", "maintenance", "mark-agent-gone", "log"],
     ),
     ("Access", &["login", "whoami", "context", "users", "logins", "can-i", "certs", "hash-secret"]),
-    ("Daemon", &["master", "agent", "app-scheduler", "service-scheduler", "router"]),
+    ("Daemon", DAEMONS),
     ("Other", &["completion", "version", "help"]),
 ];
+
+const DAEMONS: &[&str] = &["master", "agent", "app-scheduler", "service-scheduler", "router"];
+
+/// Replaces the connection flags in the help of a command. `cargo xtask docs` looks for its start.
+const POINTER: &str = "Connection flags such as --context and --master: see `mezzo --help`";
 
 /// Maximum width of the help, in columns.
 pub(super) const WIDTH_MAX: usize = 100;
@@ -57,10 +65,50 @@ fn group(mezzo: &Command, title: &str, names: &[&str]) -> Command {
         .disable_help_subcommand(true)
 }
 
+/// Replaces the connection flags with [`POINTER`] in the help of the commands, which still accept
+/// them. The daemons and `context set` keep the flags, because they are their settings.
+pub(super) fn list_connection_flags_once(mezzo: Command) -> Command {
+    let hidden = Vec::from_iter(hidden_connection_flags());
+    let visible = || hidden.iter().map(|flag| flag.clone().hide(false));
+
+    let mezzo = mezzo.mut_subcommands(|command| {
+        if DAEMONS.contains(&command.get_name()) {
+            return command;
+        }
+        // The subcommands inherit the hidden copies.
+        let inherited = hidden.iter().filter(|flag| own_copy(&command, flag.get_id()).is_none());
+        let inherited = Vec::from_iter(inherited.cloned());
+        add_pointer(command).args(inherited)
+    });
+    mezzo.mut_subcommand("context", |context| {
+        context.mut_subcommands(|command| match command.get_name() {
+            "set" => command.args(visible()).after_help(None::<&str>),
+            _ => command,
+        })
+    })
+}
+
+/// Adds [`POINTER`] to `command` and all commands below it, unless they ignore the connection.
+fn add_pointer(command: Command) -> Command {
+    if own_copy(&command, &"context".into()).is_some_and(Arg::is_hide_set) {
+        return command;
+    }
+
+    let text = match command.get_after_help() {
+        Some(examples) => format!("{POINTER}\n\n{}", examples.ansi()),
+        None => POINTER.to_owned(),
+    };
+    command.after_help(text).mut_subcommands(add_pointer)
+}
+
+fn own_copy<'a>(command: &'a Command, id: &clap::Id) -> Option<&'a Arg> {
+    command.get_arguments().find(|flag| flag.get_id() == id)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::arguments::command_line;
+    use crate::arguments::{all_commands, command_line};
 
     fn message(line: &str) -> String {
         command_line().try_get_matches_from(line.split(' ')).expect_err(line).to_string()
@@ -94,6 +142,23 @@ mod tests {
             assert!(commands.contains("\n\nTask commands:\n  ps"), "{help}");
             assert!(options.contains("--master <MASTERS>"), "{help}");
         }
+    }
+
+    #[test]
+    fn every_command_accepts_connection_flags_and_few_list_them() {
+        for mut command in all_commands() {
+            let path = command.get_bin_name().unwrap_or_default().to_owned();
+            if path.split(' ').nth(1).is_none_or(|name| DAEMONS.contains(&name)) {
+                continue;
+            }
+
+            let help = command.render_long_help().to_string();
+            let flag = own_copy(&command, &"context".into()).expect(&path);
+            assert_eq!(!flag.is_hide_set(), path == "mezzo context set", "{path}");
+            assert!(flag.is_hide_set() || !help.contains(POINTER), "{path}");
+            assert!(command.get_after_long_help().is_none(), "{path} would omit the pointer");
+        }
+        assert!(message("mezzo app scale --help").contains(POINTER));
     }
 
     #[test]

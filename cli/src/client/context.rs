@@ -21,7 +21,7 @@ pub(crate) use self::commands::{ContextCommand, context};
 pub(crate) use self::file::ContextsFile;
 pub(crate) use self::leaders::LeadersFile;
 pub(crate) use self::renewal::renew_certificate;
-pub(crate) use self::selection::select;
 #[cfg(feature = "daemons")]
 pub(crate) use self::selection::warn_if_current;
+pub(crate) use self::selection::{apply_context, select};
 pub(crate) use self::settings::{Context, ContextName};

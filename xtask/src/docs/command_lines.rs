@@ -9,7 +9,10 @@ use std::path::Path;
 use anyhow::{Context, Result, ensure};
 
 use super::read_source;
-use super::reference::subcommands;
+use super::reference::{handwritten, subcommands};
+
+/// Start of the line by which a command's help refers to the flags of `mezzo --help`.
+const CONNECTION_POINTER: &str = "\nConnection flags ";
 
 /// Checks the commands on `pages` against `reference`, the text that [`super::reference::commands`]
 /// generates.
@@ -19,7 +22,7 @@ use super::reference::subcommands;
 pub fn check(reference: &str, pages: &[&Path]) -> Result<()> {
     let mut invalid = Vec::new();
     for page in pages {
-        let text = read_source(page)?.replace("\\\n", "");
+        let text = handwritten(&read_source(page)?).replace("\\\n", "");
         for arguments in find(&text) {
             if let Err(error) = check_arguments(reference, &arguments) {
                 invalid.push(format!("{}: {error}", page.display()));
@@ -47,7 +50,8 @@ fn find(text: &str) -> Vec<Vec<&str>> {
 
 fn check_arguments(reference: &str, arguments: &[&str]) -> Result<()> {
     let mut command = "mezzo".to_owned();
-    let mut help = help_of(reference, &command).context("the reference has no section `mezzo`")?;
+    let root = help_of(reference, &command).context("the reference has no section `mezzo`")?;
+    let mut help = root;
     let mut may_be_value = false;
     for word in arguments {
         // A synopsis puts optional flags in brackets.
@@ -56,7 +60,7 @@ fn check_arguments(reference: &str, arguments: &[&str]) -> Result<()> {
         if word.starts_with('-') && word != "-" {
             let flag = word.split_once('=').map_or(word, |(flag, _)| flag);
             let is_known = if flag.starts_with("--") {
-                has_flag(help, flag)
+                has_flag(help, flag) || (help.contains(CONNECTION_POINTER) && has_flag(root, flag))
             } else {
                 // Short flags can be combined, as in `-it`.
                 flag.chars().skip(1).all(|short| has_flag(help, &format!("-{short}")))
@@ -102,6 +106,13 @@ mod tests {
     fn accepts_known_subcommands_and_flags() {
         check_arguments(REFERENCE, &["--output", "json", "logs", "-f", "[--follow]", "web"])
             .unwrap();
+    }
+
+    #[test]
+    fn accepts_flags_of_mezzo_only_if_help_points_to_them() {
+        let arguments = ["logs", "--output", "json"];
+        check_arguments(REFERENCE, &arguments).unwrap_err();
+        check_arguments(&format!("{REFERENCE}{CONNECTION_POINTER}"), &arguments).unwrap();
     }
 
     #[test]

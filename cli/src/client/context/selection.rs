@@ -26,7 +26,7 @@ pub(crate) async fn select(global: &mut Global, matches: &ArgMatches) -> Result<
 
 /// Completes `global` from the selected context, and sets `global.context` to the context that is
 /// used.
-fn apply_context(global: &mut Global, matches: &ArgMatches) -> Result<(), Failure> {
+pub(crate) fn apply_context(global: &mut Global, matches: &ArgMatches) -> Result<(), Failure> {
     let rank = |id| matches.value_source(id).unwrap_or(ValueSource::DefaultValue);
     let named = global.context.take();
     if rank("master") > rank("context") {
