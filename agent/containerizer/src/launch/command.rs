@@ -69,8 +69,8 @@ impl CommandLine {
         Ok(CommandLine { program: value.into(), arguments })
     }
 
-    /// Combines the command with the image's Entrypoint and Cmd. `docs/tasks/images.md` has the
-    /// rules, which are those of Mesos' `docker/runtime` isolator and of its Docker containerizer.
+    /// Combines the command with the image's Entrypoint and Cmd. The rules are those of Mesos'
+    /// `docker/runtime` isolator and of its Docker containerizer (`docs/reference/containers.md`).
     pub(crate) fn in_image(
         command: Option<&v1::CommandInfo>,
         request: &ContainerRequest,

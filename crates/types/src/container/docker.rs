@@ -11,8 +11,8 @@ use super::{
 };
 
 /// Docker parameters that are accepted but ignored. They are either only descriptive, or control
-/// something that the task's resources or its framework already determine. `docs/tasks/images.md`
-/// gives the reason for each.
+/// something that the task's resources or its framework already determine.
+/// `docs/reference/containers.md` gives the reason for each.
 const IGNORED_PARAMETERS: &[&str] = &[
     "cpu-shares",
     "expose",
@@ -140,8 +140,8 @@ impl ContainerRequest {
             }
             // Quote only the parameter's name in the error, because its value may be a secret.
             _ => {
-                let rule =
-                    "it is not supported; docs/tasks/images.md lists the supported parameters";
+                let rule = "it is not supported; docs/reference/containers.md lists the supported \
+                            parameters";
                 return Err(ContainerError::with_value("the Docker parameter", key, rule));
             }
         }

@@ -115,7 +115,7 @@ pub(super) fn parse_mount(
     let mut driver = "";
     let mut options = BTreeMap::new();
 
-    let bad_field = || invalid("a field is invalid; docs/tasks/images.md lists the fields");
+    let bad_field = || invalid("a field is invalid; docs/reference/containers.md lists the fields");
     for field in text.split(',') {
         let (name, value) = field.split_once('=').unwrap_or((field, ""));
         match name {

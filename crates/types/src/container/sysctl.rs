@@ -65,8 +65,8 @@ impl ContainerRequest {
         let (name, value) = text.split_once('=').ok_or_else(|| invalid("use NAME=VALUE"))?;
         if !is_container_sysctl(name) {
             return Err(invalid(
-                "a task cannot set this kernel parameter; docs/tasks/images.md lists the allowed \
-                 parameters",
+                "a task cannot set this kernel parameter; docs/reference/containers.md lists the \
+                 allowed parameters",
             ));
         }
 
