@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use crate::user_denial::UserDenial;
 use crate::{Action, PermissionSet};
 
 /// The result of an authorization check.
@@ -61,7 +62,8 @@ impl fmt::Display for AclDecision {
     }
 }
 
-/// A denied action. The message names the rule that denied it.
+/// A denied action. The message names the rule that denied it, or tells a developer or viewer whom
+/// to ask.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AccessDenied {
     pub principal: Option<String>,
@@ -83,6 +85,13 @@ impl fmt::Display for AccessDenied {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let AccessDenied { principal, object, decision: AclDecision { action, reason, .. } } = self;
         f.write_str("Not authorized: ")?;
+        if let (Some(principal), Reason::Grant(set)) = (principal, *reason)
+            && matches!(set, PermissionSet::Developer | PermissionSet::Viewer)
+        {
+            let denial = UserDenial { set, action: *action, object: object.as_deref() };
+            return write!(f, "the {set} '{principal}' {denial}");
+        }
+
         match principal {
             Some(principal) => write!(f, "'{principal}'")?,
             None => f.write_str("an unauthenticated caller")?,

@@ -170,7 +170,7 @@ fn is_top_level_role(role: &str) -> bool {
 }
 
 /// Returns `shop` for the app `/shop/web` and the group `/shop/`, but not for the app `/shop`.
-fn top_level_group(id: &str) -> Option<&str> {
+pub(crate) fn top_level_group(id: &str) -> Option<&str> {
     Some(id.strip_prefix('/')?.split_once('/')?.0)
 }
 

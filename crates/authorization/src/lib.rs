@@ -29,6 +29,7 @@ mod object;
 mod permission_set;
 mod router;
 mod unique_keys;
+mod user_denial;
 
 pub use acls::{Acls, AclsError};
 pub use action::{Action, UnknownAction};

@@ -232,7 +232,7 @@ fn check_services(admin: &Machine, ann: &Machine, bob: &Machine) -> Result<()> {
     assert_fails(
         bob,
         "service create hdfs --insecure --set zookeeper=locks",
-        "view_service_secrets",
+        "may not read the passwords of services",
     );
 
     // The attack: Bob takes the name that the profile gives to a dependency.

@@ -50,7 +50,7 @@ fn only_complete_archives_of_its_own_team_replace_a_volume() -> Result<()> {
         "touch a; tar -c a | mezzo app volumes import /shop data",
         "mezzo app create /shop/spy --role bank --mount data:in:size=1G -- true",
     ] {
-        assert_contains(&error_of(&bob, command), "manage_apps");
+        assert_contains(&error_of(&bob, command), "may not manage apps");
     }
     assert_contains(&error_of(&ann, "mezzo app volumes export staging data"), "has no volume");
 
