@@ -48,7 +48,7 @@ pub enum ConnectError {
     },
 
     /// No server accepts connections at the address.
-    #[error("no {server} answers at {address}{}", dev_cluster_hint(*.server, .address))]
+    #[error("no {server} answers at {address}")]
     Unreachable {
         /// The kind of server.
         server: ServerKind,
@@ -111,16 +111,6 @@ pub enum ConnectError {
         /// The cause, if the server named it over gRPC.
         error_code: Option<ErrorCode>,
     },
-}
-
-/// Address of the master that `mezzo dev` starts, which is the default of `--master`.
-const DEV_MASTER: &str = "127.0.0.1:5050";
-
-fn dev_cluster_hint(server: ServerKind, address: &str) -> &'static str {
-    match (server, address) {
-        (ServerKind::Master, DEV_MASTER) => "; to start a local cluster, run `mezzo dev`",
-        _ => "",
-    }
 }
 
 /// Collects the addresses that were unreachable during one attempt to connect, so that the final
@@ -465,7 +455,7 @@ mod tests {
     }
 
     #[test]
-    fn advises_mezzo_dev_only_for_default_address() {
+    fn error_names_all_unreachable_addresses() {
         let mut unreachable = UnreachableAddresses::default();
         let mut message = |address: &str| {
             let server = ServerKind::Master;
@@ -474,10 +464,7 @@ mod tests {
             unreachable.merge(error).to_string()
         };
 
-        assert_eq!(
-            message("127.0.0.1:5050"),
-            "no master answers at 127.0.0.1:5050; to start a local cluster, run `mezzo dev`"
-        );
+        assert_eq!(message("127.0.0.1:5050"), "no master answers at 127.0.0.1:5050");
         assert_eq!(message("b:1"), "no master answers at 127.0.0.1:5050, b:1");
     }
 
