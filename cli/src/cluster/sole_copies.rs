@@ -36,13 +36,13 @@ impl<'a> SoleCopies<'a> {
         master: &'a Master,
         agent_id: &'a AgentId,
     ) -> Result<SoleCopies<'a>, Failure> {
-        let (volumes, images, machines) = tokio::join!(
-            sole_volumes(global, master, agent_id),
+        let all = master.agents().await?;
+        let agent_name = Machines::new(&all).of_agent(&agent_id.value).to_owned();
+        let (volumes, images) = tokio::join!(
+            sole_volumes(global, master, registered(all.agents, agent_id)),
             SoleImages::find(global, master, &agent_id.value),
-            Machines::fetch(global),
         );
         let images = images.and_then(SoleImages::irreplaceable);
-        let agent_name = machines.of_agent(&agent_id.value).to_owned();
         Ok(SoleCopies { master, agent_id, agent_name, volumes: volumes?, images })
     }
 
@@ -114,9 +114,9 @@ impl<'a> SoleCopies<'a> {
 async fn sole_volumes(
     global: &Global,
     master: &Master,
-    agent_id: &AgentId,
+    agent: Option<get_agents::Agent>,
 ) -> Result<Option<Vec<String>>, Failure> {
-    let Some(agent) = registered(master.agents().await?.agents, agent_id) else { return Ok(None) };
+    let Some(agent) = agent else { return Ok(None) };
     let ids = Vec::from_iter(agent.total_resources.iter().filter_map(persistence_id));
     if ids.is_empty() {
         return Ok(Some(Vec::new()));
