@@ -9,7 +9,7 @@ use crate::output::machines::Machines;
 pub(crate) async fn mark(global: &Global, agent: &str, force: bool) -> Result<(), Failure> {
     let master = global.connect().await?;
     let agent_id = find::only_agent_id(&master, agent).await?;
-    SoleCopies::find(global, &master, &agent_id).await?.check_removal(force).await?;
+    SoleCopies::find(global, &master, &agent_id).await?.check_removal(force)?;
 
     let name = Machines::fetch(global).await.of_agent(&agent_id.value).to_owned();
     master.mark_agent_gone(agent_id).await?;

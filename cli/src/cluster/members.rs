@@ -233,7 +233,7 @@ async fn check_reported_name(global: &Global, member: &Member, name: &str) -> Re
 async fn check_data(global: &Global, member: &Member, force: bool) -> Result<(), Failure> {
     let master = global.connect().await?;
     for id in agents_of(global, member).await? {
-        SoleCopies::find(global, &master, &id).await?.check_removal(force).await?;
+        SoleCopies::find(global, &master, &id).await?.check_removal(force)?;
     }
     Ok(())
 }

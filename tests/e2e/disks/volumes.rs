@@ -76,3 +76,22 @@ async fn named_volume_is_listed_and_removed_only_when_unused() -> Result<()> {
     assert_eq!(fixture.volumes()?, json!([]));
     Ok(())
 }
+
+#[tokio::test]
+async fn named_volume_keeps_its_agent_in_the_cluster() -> Result<()> {
+    let mut fixture = Fixture::start(&[]).await?;
+    let user = writer("user", "put 1 notes/file");
+    fixture.assert_succeeds(user.disk(1.0).volume(Volume::named("notes", "notes"))).await;
+
+    // After the restart, the command usually finds the agent still recovering.
+    for _ in ["before an election", "after an election"] {
+        let output = fixture.cluster.mezzo(&["mark-agent-gone", "127.0.0.1"])?;
+        let refusal = String::from_utf8_lossy(&output.stderr);
+        assert!(!output.status.success(), "{refusal}");
+        assert!(refusal.contains("only copies of the volumes 'notes' of role db"), "{refusal}");
+
+        fixture.cluster.kill_master()?;
+        fixture.cluster.start_master()?;
+    }
+    Ok(())
+}
