@@ -6,6 +6,7 @@
 //! | `table` | all known agents, with their indexes and budgets |
 //! | `registration` | agents that register: new ones, and those that return |
 //! | `admission` | agents that may not join |
+//! | `clones` | copies of an agent's disk, which claim its id |
 //! | `reconciliation` | the tasks that a returning agent reports, compared with the registry |
 //! | `description` | agents that return with a digest of their tasks |
 //! | `missed_messages` | messages that an agent missed while it was disconnected |
@@ -20,6 +21,7 @@
 //! | `pruning` | unreachable and gone agents that the registry forgets |
 
 mod admission;
+mod clones;
 mod conditions;
 mod contact;
 mod departure;
@@ -165,6 +167,7 @@ impl Master {
         agent.received_since_ping = true;
         agent.silent_intervals = 0;
         agent.successor = None;
+        agent.clones.agent_answered();
         let is_offerable = !agent.deactivated;
         if agent.awaits_removal() {
             self.cancel_removal(id);

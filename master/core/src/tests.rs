@@ -8,6 +8,7 @@ mod agents;
 mod amplification;
 mod authorization;
 mod calls;
+mod clones;
 mod cluster;
 mod commits;
 mod conditions;

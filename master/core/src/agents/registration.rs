@@ -10,6 +10,7 @@ use mezzo_proto::v1;
 use mezzo_types::deliberate_bug::{Bug, is_on};
 use mezzo_types::{AgentId, FrameworkId, Now, Position, Principal, Resources, validate_role};
 
+use super::clones;
 use super::conditions::Condition;
 use super::departure::gone_message;
 use super::reconciliation::{Reconciliation, RegistrationContext};
@@ -123,7 +124,7 @@ impl Master {
     /// Returns whether the agent was answered.
     ///
     /// # Errors
-    /// The claimed id belongs to an agent of another principal.
+    /// The claimed id belongs to an agent of another principal, or to a machine that may still run.
     fn answer_early(
         &mut self,
         now: Now,
@@ -140,6 +141,10 @@ impl Master {
             return Ok(true);
         }
         self.check_agent_principal(claimed_id, applicant.principal.as_deref())?;
+        if let Some(agent) = claimed_id.and_then(|id| self.agents.get_mut(id)) {
+            let is_suspect = self.conditions.get(&agent.id).suspicion.is_some();
+            clones::check_boot(agent, is_suspect, &register.boot_id, applicant.peer)?;
+        }
         if self.reject_if_machine_down(now, link, &applicant.info, &register.ip, claimed_id) {
             return Ok(true);
         }

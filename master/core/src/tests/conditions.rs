@@ -21,7 +21,7 @@ use super::operator_commands::assert_done;
 use crate::{AgentContact, Input, LinkId, OperatorCommand, Standing, StreamId, Suspicion};
 
 const SECOND: Duration = Duration::from_secs(1);
-const DEAD: Suspicion = Suspicion {
+pub(super) const DEAD: Suspicion = Suspicion {
     cause: Cause::Machine,
     silent_since_unix_ns: 7,
     spares_allowed: true,

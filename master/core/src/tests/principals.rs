@@ -300,6 +300,7 @@ fn rejects_registration_with_too_many_unknown_roles() {
         };
         let register = Register {
             agent_info: Some(agent_info),
+            boot_id: "boot-1".to_owned(),
             frameworks: (0..frameworks).map(framework).collect(),
             ..Register::default()
         };

@@ -11,6 +11,7 @@ use mezzo_types::{
 };
 
 use super::Ticket;
+use crate::agents::clones::Clones;
 use crate::agents::volume_drivers::VolumeDrivers;
 use crate::input::LinkId;
 use crate::offers::OfferIds;
@@ -98,6 +99,7 @@ pub(crate) struct Agent {
     /// The new agent that seems to run on this agent's host after a reboot. Any later message from
     /// this agent disproves the reboot.
     pub(in crate::agents) successor: Option<AgentId>,
+    pub(in crate::agents) clones: Clones,
     /// True if an operator deactivated the agent, so that its resources are not offered.
     pub(in crate::agents) deactivated: bool,
     /// Principal that registered the agent, if it is known. No other principal can register under
@@ -157,6 +159,7 @@ impl Agent {
             peer: None,
             port_blocked: false,
             successor: None,
+            clones: Clones::default(),
             deactivated: false,
             principal,
             drain: None,
@@ -173,6 +176,7 @@ impl Agent {
         self.deactivated = previous.deactivated;
         self.drain = previous.drain;
         self.port_blocked = previous.port_blocked;
+        self.clones = previous.clones.inherited();
         self.owes_completed_tasks = previous.owes_completed_tasks;
     }
 
