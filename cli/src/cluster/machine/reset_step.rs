@@ -197,8 +197,9 @@ fn describe_agent(work_dir: &Path, reset: &Reset, flags: &ResetFlags) -> Result<
 
     let images = reset.built_images();
     if !images.is_empty() {
-        text += "  - DELETES its copies of these built images, which are the only copies unless another\n    \
-                 agent has them; `mezzo drain` has them copied first:\n";
+        // Only the app scheduler knows the other copies, and a machine's key cannot ask it.
+        text += "  - deletes its copies of these built images; if `mezzo drain` has succeeded, other agents\n    \
+                 have the needed images, and otherwise you may have to build them again:\n";
         let names = images.iter().map(|image| format!("      {}/{}\n", image.role(), image.name()));
         text.extend(BTreeSet::from_iter(names));
     }
