@@ -2,17 +2,21 @@
 
 use std::collections::BTreeMap;
 
+use mezzo_access::SchedulerKind;
 use mezzo_apps_model::PathId;
+use mezzo_apps_model::api::Volume;
 use mezzo_sdk::Agent;
 use mezzo_sdk::v1::agent::StoredVolume;
+use mezzo_sdk::v1::master::response::GetFrameworks;
 use mezzo_sdk::v1::{AgentId, AgentInfo, Resource};
 use mezzo_toolkit::owner_of;
-use serde::Serialize;
+use serde::{Serialize, Serializer};
 
 use crate::app::{all_volumes, volume_name};
 use crate::arguments::Global;
 use crate::client::agent_calls::Agents;
 use crate::client::find;
+use crate::client::scheduler::candidates;
 use crate::output::failure::{Failure, note, warn};
 use crate::output::{self, Row};
 use crate::task::usage::amount::{absent, bytes};
@@ -59,10 +63,13 @@ struct RemoveArguments {
 
 pub(crate) async fn volumes(global: &Global, arguments: VolumesArguments) -> Result<(), Failure> {
     let VolumesArguments { agent, role, kind, command } = arguments;
+    let frameworks = global.connect().await?.frameworks().await?;
+    let lookup = all_volumes(global, &frameworks).await;
+    let owners = Owners::new(&frameworks, lookup.as_deref().unwrap_or_default());
+
     let fetch_rows = async |agent: Agent, info: &AgentInfo, machine: &str| {
-        Ok(Vec::from_iter(
-            agent.volumes().await?.into_iter().map(|volume| VolumeRow::new(volume, info, machine)),
-        ))
+        let volumes = agent.volumes().await?.into_iter();
+        Ok(Vec::from_iter(volumes.map(|volume| VolumeRow::new(volume, info, machine, &owners))))
     };
     let mut outcomes =
         Agents { global, agent_filter: agent.as_deref() }.for_each_agent(fetch_rows).await?;
@@ -71,13 +78,12 @@ pub(crate) async fn volumes(global: &Global, arguments: VolumesArguments) -> Res
     rows.retain(|row| role.as_ref().is_none_or(|role| row.role == *role));
     rows.retain(|row| kind.as_ref().is_none_or(|kind| row.kind == kind));
     rows.sort_by(|a, b| (&a.name, &a.role, &a.agent).cmp(&(&b.name, &b.role, &b.agent)));
-    let lookup = add_owners(global, &mut rows).await;
 
     match command.unwrap_or(VolumesCommand::Ls) {
         VolumesCommand::Ls => {
             output::print(global.output, &rows)?;
-            if let Err(failure) = lookup
-                && rows.iter().any(VolumeRow::has_unknown_owner)
+            if let Err(failure) = &lookup
+                && rows.iter().any(|row| matches!(row.owner, Some(Owner::Unknown)))
             {
                 warn(&format!("some owners are unknown: {}", failure.without_hint()));
             }
@@ -90,55 +96,108 @@ pub(crate) async fn volumes(global: &Global, arguments: VolumesArguments) -> Res
                 .map_err(|failure| failure.hint("name the volume's agent with --agent"))?;
 
             let volume = only_volume(&rows, &arguments.volume)?;
-            arguments.check(volume, lookup)?;
+            arguments.check(volume, lookup.as_ref().err())?;
             remove(global, volume).await
         }
     }
 }
 
-/// An agent cannot tell an abandoned volume from that of a stopped service or a nightly job.
-async fn add_owners(global: &Global, rows: &mut [VolumeRow]) -> Result<(), Failure> {
-    let frameworks = global.connect().await?.frameworks().await?;
-    let listed = all_volumes(global, &frameworks).await?;
-    let by_id = BTreeMap::from_iter(listed.iter().map(|volume| (&volume.id, volume)));
+/// The user of a volume. An agent cannot tell an abandoned volume from that of a stopped service or
+/// a nightly job.
+#[derive(Debug)]
+enum Owner {
+    Project(PathId),
+    App(PathId),
+    Service,
+    /// A scheduler has reserved the volume, but is down or gone, or hides it from the caller.
+    Unknown,
+}
 
-    for row in rows {
-        let Some(volume) = by_id.get(&row.name) else { continue };
-        row.project = volume.of_project.then(|| volume.app.clone());
-        row.owner = Some(volume.app.clone());
-        row.shown_name = volume_name(volume);
+impl Owner {
+    fn path(&self) -> Option<&PathId> {
+        match self {
+            Owner::Project(path) | Owner::App(path) => Some(path),
+            Owner::Service | Owner::Unknown => None,
+        }
     }
-    Ok(())
+}
+
+impl Serialize for Owner {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        self.path().serialize(serializer)
+    }
+}
+
+/// The facts from which the owner of a volume follows.
+struct Owners<'a> {
+    /// The app scheduler's volumes by persistence id.
+    listed: BTreeMap<&'a str, &'a Volume>,
+    /// The framework ids of the service scheduler.
+    service_frameworks: Vec<&'a str>,
+}
+
+impl<'a> Owners<'a> {
+    fn new(frameworks: &'a GetFrameworks, listed: &'a [Volume]) -> Self {
+        let services = candidates(SchedulerKind::SERVICES, frameworks).into_iter();
+        let ids = services.filter_map(|framework| framework.framework_info.id.as_ref());
+        Owners {
+            listed: listed.iter().map(|volume| (volume.id.as_str(), volume)).collect(),
+            service_frameworks: ids.map(|id| id.value.as_str()).collect(),
+        }
+    }
+
+    fn of(&self, volume: &StoredVolume) -> Option<Owner> {
+        if let Some(listed) = self.listed.get(volume.name.as_str()) {
+            let path = listed.app.clone();
+            return Some(if listed.of_project { Owner::Project(path) } else { Owner::App(path) });
+        }
+
+        // Mezzo's schedulers put their framework id into the labels of their reservations.
+        let disk = mezzo_types::Resource::from_proto(volume.resource.as_ref()?).ok()?;
+        let (framework, _) = owner_of(&disk)?;
+        let is_service = self.service_frameworks.contains(&framework);
+        Some(if is_service { Owner::Service } else { Owner::Unknown })
+    }
+
+    /// Returns the name that the owner has given the volume, or else its stored name.
+    fn name_of(&self, volume: &StoredVolume) -> String {
+        let listed = self.listed.get(volume.name.as_str());
+        listed.map_or_else(|| volume.name.clone(), |listed| volume_name(listed))
+    }
 }
 
 impl RemoveArguments {
-    /// Fails unless the volume may be deleted. `lookup` is the outcome of [`add_owners`].
-    fn check(&self, volume: &VolumeRow, lookup: Result<(), Failure>) -> Result<(), Failure> {
+    /// Fails unless the volume may be deleted. `lookup` is the app scheduler's failure, if any.
+    fn check(&self, volume: &VolumeRow, lookup: Option<&Failure>) -> Result<(), Failure> {
         let VolumeRow { shown_name: name, machine, .. } = volume;
-        if let Some(project) = &volume.project {
-            return Err(Failure::new(format!("{name} belongs to the project {project}"))
-                .hint(format!("delete it with `mezzo app volumes rm {project} NAME`")));
-        }
-        if let Some(app) = &volume.owner {
-            return Err(Failure::new(format!("{name} belongs to the app {app}")).hint(format!(
-                "`mezzo app volumes rm {app}` deletes its kept volumes, and `mezzo app rm {app}` the others"
-            )));
-        }
-
-        if volume.has_unknown_owner() && !self.orphan {
-            let cause = lookup.err().map_or_else(
-                || "no app scheduler lists it for you".to_owned(),
-                |failure| failure.without_hint(),
-            );
-            return Err(Failure::new(format!("{name} may belong to an app or project: {cause}")).hint(
-                "use `mezzo app volumes rm`; if the volume's scheduler is gone for good, add --orphan",
-            ));
-        }
-        if volume.is_of_service() && !self.orphan {
-            return Err(Failure::new(format!("{name} belongs to a service")).hint(
-                "use `mezzo service node replace` or `mezzo service delete`; if the volume's scheduler \
-                 is gone for good, add --orphan",
-            ));
+        match &volume.owner {
+            Some(Owner::Project(project)) => {
+                return Err(Failure::new(format!("{name} belongs to the project {project}"))
+                    .hint(format!("delete it with `mezzo app volumes rm {project} NAME`")));
+            }
+            Some(Owner::App(app)) => {
+                return Err(Failure::new(format!("{name} belongs to the app {app}")).hint(format!(
+                    "`mezzo app volumes rm {app}` deletes its kept volumes, and `mezzo app rm {app}` the others"
+                )));
+            }
+            Some(Owner::Service) if !self.orphan => {
+                return Err(Failure::new(format!("{name} belongs to a service")).hint(
+                    "use `mezzo service node replace` or `mezzo service delete`; if the volume's \
+                     scheduler is gone for good, add --orphan",
+                ));
+            }
+            Some(Owner::Unknown) if !self.orphan => {
+                let cause = lookup.map_or_else(
+                    || "no app scheduler lists it for you".to_owned(),
+                    Failure::without_hint,
+                );
+                let message = format!("{name} may belong to an app, project or service: {cause}");
+                return Err(Failure::new(message).hint(
+                    "use `mezzo app volumes rm` or `mezzo service delete`; if the volume's \
+                     scheduler is gone for good, add --orphan",
+                ));
+            }
+            Some(Owner::Service | Owner::Unknown) | None => {}
         }
 
         if !self.force {
@@ -190,13 +249,10 @@ struct VolumeRow {
     size_bytes: Option<u64>,
     used_bytes: Option<u64>,
     in_use: bool,
-    /// The owner, if the app scheduler lists the volume as that of a project.
-    project: Option<PathId>,
+    /// The path of the project or app, if the app scheduler lists the volume.
+    owner: Option<Owner>,
     #[serde(skip)]
     resource: Option<Resource>,
-    /// The project or app, if the app scheduler lists the volume.
-    #[serde(skip)]
-    owner: Option<PathId>,
     /// The name that the owner has given, or else `name`.
     #[serde(skip)]
     shown_name: String,
@@ -205,14 +261,17 @@ struct VolumeRow {
 }
 
 impl VolumeRow {
-    fn new(volume: StoredVolume, agent: &AgentInfo, machine: &str) -> Self {
+    fn new(volume: StoredVolume, agent: &AgentInfo, machine: &str, owners: &Owners<'_>) -> Self {
+        let owner = owners.of(&volume);
+        let shown_name = owners.name_of(&volume);
+
         let StoredVolume { role, name, resource, used_bytes, in_use, .. } = volume;
         let persistence =
             resource.as_ref().and_then(|resource| resource.disk.as_ref()?.persistence.as_ref());
         let size_mb = resource.as_ref().and_then(|resource| resource.scalar);
         VolumeRow {
-            owner: None,
-            shown_name: name.clone(),
+            owner,
+            shown_name,
             machine: machine.to_owned(),
             name,
             kind: if resource.is_some() { "persistent" } else { "named" },
@@ -223,27 +282,8 @@ impl VolumeRow {
             size_bytes: size_mb.map(|size| (size.value * f64::from(1 << 20)) as u64),
             used_bytes,
             in_use,
-            project: None,
             resource,
         }
-    }
-
-    /// Returns whether an app scheduler has created the volume, but none has listed it. That
-    /// scheduler may be down, or may hide the volume from the caller.
-    fn has_unknown_owner(&self) -> bool {
-        let is_of_apps = self.name.split_once('#').is_some_and(|(label, _)| {
-            label.starts_with("volume@")
-                || label.starts_with("import@")
-                || label.contains(".instance-")
-        });
-        is_of_apps && self.owner.is_none()
-    }
-
-    /// Returns whether the reservation names an owner, as those of Mezzo's schedulers do. Unless
-    /// the volume is of an app or project, that owner is a service, which may merely be stopped.
-    fn is_of_service(&self) -> bool {
-        let Some(resource) = &self.resource else { return false };
-        mezzo_types::Resource::from_proto(resource).is_ok_and(|disk| owner_of(&disk).is_some())
     }
 }
 
@@ -255,7 +295,7 @@ impl Row for VolumeRow {
     fn cells(&self) -> Vec<String> {
         vec![
             self.shown_name.clone(),
-            self.owner.as_ref().map(ToString::to_string).unwrap_or_default(),
+            self.owner.as_ref().and_then(Owner::path).map(ToString::to_string).unwrap_or_default(),
             self.kind.to_owned(),
             self.role.clone(),
             self.principal.clone().unwrap_or_else(absent),
@@ -264,9 +304,9 @@ impl Row for VolumeRow {
             self.used_bytes.map_or_else(absent, bytes),
             match &self.owner {
                 _ if self.in_use => "in use".to_owned(),
-                Some(owner) => format!("belongs to {owner}"),
-                None if self.has_unknown_owner() => "owner unknown".to_owned(),
-                None if self.is_of_service() => "belongs to a service".to_owned(),
+                Some(Owner::Project(path) | Owner::App(path)) => format!("belongs to {path}"),
+                Some(Owner::Service) => "belongs to a service".to_owned(),
+                Some(Owner::Unknown) => "owner unknown".to_owned(),
                 None => "unused".to_owned(),
             },
         ]
@@ -276,39 +316,16 @@ impl Row for VolumeRow {
 #[cfg(test)]
 mod tests {
     use mezzo_sdk::v1::value;
-    use mezzo_toolkit::Owner;
 
     use super::*;
 
-    const OF_PROJECT: &str = "volume@4a74dcc6-3d52-4842-a724-d82dbf2015ff@shop#data";
-    const OF_INSTANCE: &str = "shop_db.instance-4a74dcc6-3d52-4842-a724-d82dbf2015ff#data";
-
-    fn row(name: &str) -> VolumeRow {
-        let volume = StoredVolume { name: name.to_owned(), ..StoredVolume::default() };
-        VolumeRow::new(volume, &AgentInfo::default(), "worker")
-    }
-
-    fn may_remove(volume: &VolumeRow, orphan: bool, lookup: Result<(), Failure>) -> bool {
-        let arguments = RemoveArguments { volume: volume.name.clone(), force: true, orphan };
-        arguments.check(volume, lookup).is_ok()
-    }
-
-    #[test]
-    fn volume_that_the_app_scheduler_has_not_listed_is_not_unused() {
-        let silence = || Err(Failure::new("the app scheduler did not answer"));
-
-        for volume in [OF_PROJECT, OF_INSTANCE].map(row) {
-            assert_eq!(volume.cells().pop().unwrap(), "owner unknown");
-            assert!(!may_remove(&volume, false, silence()));
-            assert!(!may_remove(&volume, false, Ok(())));
-            assert!(may_remove(&volume, true, Ok(())));
-        }
-        assert!(may_remove(&row("notes"), false, silence()));
-    }
-
-    #[test]
-    fn volume_of_a_stopped_service_is_not_unused() {
-        let owner = Owner { framework: "F".into(), instance: "db-0".to_owned(), principal: None };
+    /// Returns the row of a persistent volume that `framework` has reserved for an instance.
+    fn row(framework: &str, listed: &[Volume]) -> VolumeRow {
+        let labels = mezzo_toolkit::Owner {
+            framework: framework.into(),
+            instance: "db".to_owned(),
+            principal: None,
+        };
         let mut disk = mezzo_types::Resource::from_proto(&Resource {
             name: "disk".to_owned(),
             r#type: value::Type::Scalar as i32,
@@ -316,19 +333,43 @@ mod tests {
             ..Resource::default()
         })
         .unwrap();
-        disk.reservations = vec![owner.reservation("shop")].into();
-        let volume = VolumeRow { resource: Some(disk.to_proto()), ..row("db-0#data") };
+        disk.reservations = vec![labels.reservation("shop")].into();
 
-        assert_eq!(volume.cells().pop().unwrap(), "belongs to a service");
-        assert!(!may_remove(&volume, false, Ok(())));
-        assert!(may_remove(&volume, true, Ok(())));
+        let volume = StoredVolume {
+            name: "db#data".to_owned(),
+            resource: Some(disk.to_proto()),
+            ..StoredVolume::default()
+        };
+        let frameworks = GetFrameworks::default();
+        let owners =
+            Owners { service_frameworks: vec!["services"], ..Owners::new(&frameworks, listed) };
+        VolumeRow::new(volume, &AgentInfo::default(), "worker", &owners)
+    }
+
+    fn may_remove(volume: &VolumeRow, orphan: bool) -> bool {
+        let arguments = RemoveArguments { volume: volume.name.clone(), force: true, orphan };
+        arguments.check(volume, None).is_ok()
+    }
+
+    #[test]
+    fn unlisted_volume_of_a_scheduler_is_removed_only_as_an_orphan() {
+        for (framework, state) in [("apps", "owner unknown"), ("services", "belongs to a service")]
+        {
+            let volume = row(framework, &[]);
+
+            assert_eq!(volume.cells().pop().unwrap(), state);
+            assert!(!may_remove(&volume, false));
+            assert!(may_remove(&volume, true));
+        }
     }
 
     #[test]
     fn keeps_the_volume_of_a_stopped_instance() {
-        let volume = VolumeRow { owner: "/shop/db".parse().ok(), ..row(OF_INSTANCE) };
+        let app = "/shop/db".parse().unwrap();
+        let volume = row("apps", &[Volume { id: "db#data".to_owned(), app, ..Volume::default() }]);
 
         assert_eq!(volume.cells().pop().unwrap(), "belongs to /shop/db");
-        assert!(!may_remove(&volume, true, Ok(())));
+        assert_eq!(serde_json::to_value(&volume).unwrap()["owner"], "/shop/db");
+        assert!(!may_remove(&volume, true));
     }
 }

@@ -23,7 +23,7 @@ fn database_grows_and_keeps_its_orders() -> Result<()> {
         fill_volume(shop, "second", VOLUME_MB * 3 / 2)?;
         retry("the new usage", || {
             let volumes = shop.machines.laptop.rows(&["volumes"])?;
-            let data = volumes.iter().find(|volume| volume["project"] == "/shop");
+            let data = volumes.iter().find(|volume| volume["owner"] == "/shop");
             let used_bytes = data.and_then(|volume| volume["used_bytes"].as_u64());
             ensure!(used_bytes > Some(VOLUME_MB << 20), "{volumes:#?}");
             Ok(())
