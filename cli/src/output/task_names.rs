@@ -15,7 +15,7 @@ pub(crate) struct TaskNames<'a> {
     /// The container's name, in a pod.
     container: Option<&'a str>,
     /// The number of the task. An instance with volumes keeps its id, and counts its tasks.
-    incarnation: Option<&'a str>,
+    incarnation: Option<u64>,
 }
 
 impl<'a> TaskNames<'a> {
@@ -32,9 +32,9 @@ impl<'a> TaskNames<'a> {
     /// Like [`Self::of`], but without an index, for which the id alone cannot vouch.
     pub(crate) fn of_id(id: &'a str) -> Option<Self> {
         let instance = InstanceId::parse(id)?;
-        let mut parts = id.rsplit_once(".instance-")?.1.split('.').skip(1);
-        let container = parts.next().filter(|name| *name != "_app");
-        Some(TaskNames { instance, index: None, container, incarnation: parts.next() })
+        let (container, incarnation) = InstanceId::split_task(id).unzip();
+        let container = container.filter(|name| *name != InstanceId::APP_CONTAINER);
+        Some(TaskNames { instance, index: None, container, incarnation })
     }
 
     pub(crate) fn app(&self) -> &PathId {
@@ -61,9 +61,9 @@ impl<'a> TaskNames<'a> {
     /// number of a later task.
     pub(crate) fn short_id(&self) -> String {
         let uuid = self.instance.uuid.to_string();
-        let later = self.incarnation.filter(|number| *number != "1");
-        Vec::from_iter(uuid.get(..UUID_CHARS).into_iter().chain(self.container).chain(later))
-            .join(".")
+        let later = self.incarnation.filter(|number| *number != 1).map(|number| number.to_string());
+        let parts = [uuid.get(..UUID_CHARS), self.container, later.as_deref()];
+        Vec::from_iter(parts.into_iter().flatten()).join(".")
     }
 
     /// Returns whether `word` is the short id, or the instance with its index.

@@ -31,6 +31,9 @@ pub struct InstanceId {
 pub struct InvalidInstanceId;
 
 impl InstanceId {
+    /// The name of the container in the task ids of an app that is not a pod.
+    pub const APP_CONTAINER: &str = "_app";
+
     /// Creates an id from a random UUID. The id contains the index, because nothing else tells the
     /// index of a task or volume whose record is lost.
     pub fn new(app: PathId, mut uuid: Uuid16, index: u32) -> InstanceId {
@@ -57,13 +60,13 @@ impl InstanceId {
     }
 
     /// Returns the container and the incarnation in the id of a task.
-    pub fn split_task(task: &TaskId) -> Option<(&str, u64)> {
-        let (rest, incarnation) = task.as_str().rsplit_once('.')?;
+    pub fn split_task<T: AsRef<str> + ?Sized>(task: &T) -> Option<(&str, u64)> {
+        let (rest, incarnation) = task.as_ref().rsplit_once('.')?;
         Some((rest.rsplit_once('.')?.1, incarnation.parse().ok()?))
     }
 
     pub fn task_id(&self, container: Option<&str>, incarnation: u64) -> TaskId {
-        format!("{self}.{}.{incarnation}", container.unwrap_or("_app")).into()
+        format!("{self}.{}.{incarnation}", container.unwrap_or(Self::APP_CONTAINER)).into()
     }
 }
 

@@ -74,7 +74,7 @@ impl Workload {
             if app.is_pod() {
                 app.containers.iter().any(|container| container.name == name)
             } else {
-                name == "_app"
+                name == InstanceId::APP_CONTAINER
             }
         };
         let mut names = stray.statuses.keys().copied().filter_map(InstanceId::split_task);
