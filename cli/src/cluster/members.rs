@@ -149,7 +149,9 @@ async fn find_member<'m>(
         }
     }
     if former.len() > 1 {
-        return Err(Failure::new(format!("several machines had the name {name:?}")).hint(LIST_HINT));
+        let listed = Vec::from_iter(former.into_keys().map(String::as_str)).join(", ");
+        return Err(Failure::new(format!("several machines had the name {name:?}: {listed}"))
+            .hint("use one of these addresses"));
     }
     Ok(former.into_values().next())
 }

@@ -91,6 +91,9 @@ mod tests {
         assert_eq!(address("A1"), Some("10.0.0.1"));
         assert_eq!(address("a2.west"), Some("10.0.0.3"));
         assert_eq!(address("a"), None);
-        agent_on(&all, "a2").unwrap_err();
+
+        // The schedulers and the web interface do not know whether a name is shared.
+        let refusal = agent_on(&all, "a2").unwrap_err().without_hint();
+        assert!(refusal.ends_with(": 10.0.0.2, 10.0.0.3"), "{refusal}");
     }
 }
