@@ -91,6 +91,7 @@ impl Definition {
                 || matches!(parameter.r#type, ParameterType::Service | ParameterType::Secret)
                 || self.package.is_count(name)
                 || spec.storage.as_ref().is_some_and(|storage| storage.backups == **name)
+                || self.package.retention() == Some(name.as_str())
         };
         match settings.keys().find(is_shared) {
             Some(name) => Err(Error::Parameter(name.clone(), ValueError::NotPerNode)),

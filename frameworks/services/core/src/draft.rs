@@ -220,6 +220,7 @@ impl Drafter<'_> {
         }
 
         service.configure(&values)?;
+        service.confirm_retention(&changes.parameters);
         check_counts(&before, service.definition(), &changes.parameters)?;
         self.check_uses(service.definition(), 0)?;
         service.check_join(&self.cx.services)?;

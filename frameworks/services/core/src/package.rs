@@ -175,6 +175,16 @@ impl Package {
         Ok(())
     }
 
+    /// Returns the name of the parameter that decides how long backups stay.
+    pub(crate) fn retention(&self) -> Option<&str> {
+        self.spec.storage.as_ref()?.retention.as_deref()
+    }
+
+    /// Returns the highest value of that parameter.
+    pub(crate) fn longest_retention(&self) -> Option<i64> {
+        Some(self.spec.parameters.get(self.retention()?)?.max? as i64)
+    }
+
     /// Returns whether a parameter is the number of nodes of a type.
     pub(crate) fn is_count(&self, parameter: &str) -> bool {
         self.spec.nodes.values().any(|kind| kind.count == parameter)

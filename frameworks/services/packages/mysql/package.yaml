@@ -37,7 +37,7 @@ rules:
   - require: parameters.group_password | length <= 32
     message: group_password must have at most 32 characters
 
-storage: {backups: backups, restore: parameters.restore and '/' not in parameters.restore}
+storage: {backups: backups, retention: backup_days, restore: parameters.restore and '/' not in parameters.restore}
 
 profiles:
   dev: {servers: 1, cpus: 0.05, buffer_pool: 32, max_connections: 50, disk: 1024, port: auto, expel_timeout: 0}

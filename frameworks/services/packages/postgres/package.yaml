@@ -39,7 +39,7 @@ rules:
   - require: parameters.restore or not parameters.restore_time
     message: restore_time needs the parameter restore
 
-storage: {backups: backups, restore: parameters.restore}
+storage: {backups: backups, retention: backup_days, restore: parameters.restore}
 
 profiles:
   dev: {servers: 1, cpus: 0.05, memory: 256, disk: 1024, port: auto}

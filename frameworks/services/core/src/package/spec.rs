@@ -65,6 +65,8 @@ pub(crate) struct StorageSpec {
     pub backups: String,
     /// An expression that is true if the first deployment reads a backup from the storage.
     pub restore: Option<String>,
+    /// The name of the integer parameter that decides how long the backups stay.
+    pub retention: Option<String>,
 }
 
 #[derive(Debug, Deserialize)]

@@ -244,6 +244,13 @@ impl<'a> Place<'a> {
         if let Some(source) = &storage.restore {
             self.at("restore").expression(source)?;
         }
+        if let Some(name) = &storage.retention {
+            self.at("retention").require(
+                self.has_parameter(name, ParameterType::Integer)
+                    && self.package.longest_retention().is_some(),
+                "must name an integer parameter with `max`",
+            )?;
+        }
 
         let plan = self.package.spec.plans.get(BACKUP_PLAN);
         self.require(

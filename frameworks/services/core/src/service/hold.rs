@@ -12,14 +12,16 @@ use mezzo_proto::v1;
 use mezzo_toolkit::AgentProfile;
 use mezzo_types::{AgentId, Now};
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use super::Service;
-use crate::Operation;
 use crate::context::{Context, Engine};
+use crate::definition::Definition;
 use crate::ids::{TaskName, VolumeId};
 use crate::node::{Goal, Node};
 use crate::plan::{Plan, Step};
 use crate::pod::{Pod, Readiness};
+use crate::{Operation, Values};
 
 /// Minimum distance between the serial numbers before and after a restore.
 const SERIAL_GAP: u64 = 1 << 20;
@@ -43,12 +45,38 @@ impl Service {
         let unix_seconds = u64::try_from(now.unix_ns / 1_000_000_000).unwrap_or(0);
         self.serial = (self.serial + SERIAL_GAP).max(unix_seconds);
         self.restore = Some(Restore { lost_serials: first..self.serial + 1, is_held: true });
+        self.is_retention_in_doubt = true;
         // These volumes may have been destroyed or filled with data since the backup.
         self.doomed.clear();
         for node in self.nodes.values_mut() {
             node.retired.clear();
             node.replacement = None;
         }
+    }
+
+    /// Returns the parameter for the retention of backups, if a restore may have shortened it.
+    pub(super) fn doubtful_retention(&self) -> Option<&str> {
+        if self.is_retention_in_doubt { self.definition.package.retention() } else { None }
+    }
+
+    /// Trusts the retention of backups again if it is among the parameters that a user has `given`.
+    pub(crate) fn confirm_retention(&mut self, given: &Values) {
+        if self.doubtful_retention().is_some_and(|name| given.contains_key(name)) {
+            self.is_retention_in_doubt = false;
+        }
+    }
+
+    /// Gives the `definition` of a hook a retention that deletes no backup that the user may want.
+    /// The node's release can lag behind an update that has raised the retention.
+    pub(super) fn protect_backups(&self, definition: &mut Definition) {
+        let package = &self.definition.package;
+        let Some(name) = package.retention() else { return };
+        let retention = if self.is_retention_in_doubt {
+            package.longest_retention().map(Value::from)
+        } else {
+            self.definition.parameters.get(name).cloned()
+        };
+        definition.parameters.extend(retention.map(|value| (name.to_owned(), value)));
     }
 
     /// Returns whether a volume that no node has may belong to a node that is newer than the

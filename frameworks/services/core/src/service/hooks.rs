@@ -237,8 +237,14 @@ impl Service {
         // The task comes from the newest package, and needs the scripts and parameters of that
         // package.
         let is_same_package = applied.package.hash == self.definition.package.hash;
-        let (definition, host) =
-            if is_same_package { (&applied, &applied_host) } else { (&self.definition, host) };
+        let (mut definition, host) = if is_same_package {
+            (applied, &applied_host)
+        } else {
+            (self.definition.clone(), host)
+        };
+        self.protect_backups(&mut definition);
+
+        let definition = &definition;
         let scope = self.task_scope_of(definition, plan, step, Some(host), cx);
         let (_, mut setup) = self.render(definition, host, &scope, cx)?;
 

@@ -34,6 +34,9 @@ impl Service {
         let before = old.definition.masked().parameters;
         effects.extend(changes(&before, &self.definition.masked().parameters, ""));
         effects.extend(self.rotation_effects(old));
+        if old.doubtful_retention().is_some() && self.doubtful_retention().is_none() {
+            effects.push("let backups expire again".to_owned());
+        }
 
         if !self.is_deleted() && !self.is_held() {
             let strays = cx.engine.holds.strays(&self.owner());

@@ -24,6 +24,14 @@ impl Service {
         for plan in self.overdue_plans(now) {
             problems.push(format!("{plan} is overdue"));
         }
+        if self.writes_to_storage()
+            && let Some(retention) = self.doubtful_retention()
+        {
+            problems.push(format!(
+                "its backups do not expire, because a restore of the masters may have lowered {retention}; run `mezzo service update {} --set {retention}=VALUE`",
+                self.name()
+            ));
+        }
 
         for node in self.nodes.values().filter(|node| node.has_failed_to_grow()) {
             problems.push(format!("the volume of {} could not grow", node.name));

@@ -5,7 +5,7 @@ use mezzo_services_core::api::{BackupState, NodeAction, NodeSelection, PlanActio
 use mezzo_services_core::{Command, StorageVersion};
 use mezzo_tests_scripted_master::Task;
 
-use crate::world::{BROKEN, MANIFEST, World};
+use crate::world::{BROKEN, MANIFEST, World, creation};
 
 const PARAMETERS: &str = "\
 storage: {backups: backups, restore: parameters.restore}
@@ -87,6 +87,64 @@ fn deployed() -> World {
     let mut world = World::new(0, &manifest());
     world.finish();
     world
+}
+
+fn with_retention() -> String {
+    manifest()
+        .replace("storage: {", "storage: {retention: days, ")
+        .replacen(
+            "parameters:\n",
+            "parameters:\n  days: {type: integer, default: 14, max: 365}\n",
+            1,
+        )
+        .replace("run: backup", "run: backup, env: {DAYS: '{{ parameters.days }}'}")
+}
+
+/// Starts a backup, and returns the retention that its task gets.
+fn days_of_next_backup(world: &mut World) -> String {
+    world.command(Command::Run { plan: "backup".to_owned(), arguments: [].into() }).unwrap();
+    world.run_until(|world| world.cluster.find("backup", "").is_some());
+    world.cluster.tasks[&world.cluster.find("backup", "").unwrap()].env["DAYS"].clone()
+}
+
+#[test]
+fn no_backup_expires_after_a_restore_until_the_retention_is_set_again() {
+    let mut world = World::new(0, &with_retention());
+    world.finish();
+    let backup = world.store.clone();
+    world.set("days", 90).unwrap();
+    assert_eq!(world.finish(), "");
+
+    world.restore(&backup);
+    world.finish();
+    world.set("version", 2).unwrap();
+    world.finish();
+    world.fail_over();
+    assert_eq!(days_of_next_backup(&mut world), "365");
+    world.finish();
+    assert!(world.status().problems[0].starts_with("its backups do not expire"));
+
+    // The value of the backup counts too.
+    world.set("days", 14).unwrap();
+    assert_eq!(days_of_next_backup(&mut world), "14");
+    assert!(world.status().problems.is_empty());
+}
+
+#[test]
+fn longer_retention_applies_during_a_stuck_update() {
+    let mut world = World::new(0, &with_retention());
+    world.finish();
+    world.set("version", BROKEN).unwrap();
+    world.set("days", 90).unwrap();
+    world.wait_for_failure();
+    assert_eq!(days_of_next_backup(&mut world), "90");
+}
+
+#[test]
+fn retention_needs_a_maximum() {
+    let package = creation(&with_retention().replace(", max: 365", ""));
+    let refusal = deployed().command(Command::Update(package)).unwrap_err().to_string();
+    assert!(refusal.contains("must name an integer parameter with `max`"), "{refusal}");
 }
 
 #[test]

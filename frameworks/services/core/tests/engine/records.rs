@@ -114,10 +114,13 @@ fn every_stored_field_has_a_sample() {
     world.cluster.delay_exit(&server, 0);
     world.tick();
 
+    let mut restored = World::deployed();
+    restored.restore(&restored.store.clone());
+
     let mut missing = Vec::new();
     let mut known = BTreeSet::from_iter(samples().flat_map(|sample| names_in(&sample)));
     let stores = (0..SEEDS).flat_map(simulation::stores);
-    for store in [world.store].into_iter().chain(stores) {
+    for store in [world.store, restored.store].into_iter().chain(stores) {
         let sample = sample_of(&store);
         let names = names_in(&sample);
         if !names.is_subset(&known) {
