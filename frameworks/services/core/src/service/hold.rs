@@ -2,7 +2,8 @@
 //! running tasks.
 //!
 //! A held service kills, launches, unreserves and schedules nothing. It resumes by itself if its
-//! tasks match the record. Otherwise an operator adopts the tasks; see `adoption`.
+//! tasks match the record, and it has no password that can change. Otherwise an operator adopts the
+//! tasks; see `adoption`.
 
 use std::net::IpAddr;
 use std::ops::Range;
@@ -127,12 +128,22 @@ impl Service {
 
         let matches_tasks = self.nodes.values().all(|node| self.matches_record(node))
             && !self.steps().any(Step::gives_up_volume)
-            && !self.plans.iter().any(stops_nodes);
+            && !self.plans.iter().any(stops_nodes)
+            && self.doubtful_passwords().is_empty();
         if cx.engine.review_hold(cx.now, &self.owner(), matches_tasks)
             && let Some(restore) = &mut self.restore
         {
             restore.is_held = false;
         }
+    }
+
+    /// Returns the passwords that may have changed after the backup. No task shows such a change,
+    /// because it restarts no node.
+    fn doubtful_passwords(&self) -> Vec<&String> {
+        if self.is_deleted() {
+            return Vec::new();
+        }
+        self.definition.package.password_plans().map(|(name, _)| name).collect()
     }
 
     /// Notes an agent that has offered a reservation of the held service, and so may have strays.
@@ -196,6 +207,11 @@ impl Service {
         for plan in self.plans.iter().filter(|plan| stops_nodes(plan)) {
             let name = &plan.header.name;
             reasons.push(format!("the plan {name} may have been cancelled after the backup"));
+        }
+        for password in self.doubtful_passwords() {
+            reasons.push(format!(
+                "{password} may have changed after the backup; if so, first run `mezzo service update {name}` with --set {password}=VALUE or --generate {password}"
+            ));
         }
         reasons
     }

@@ -25,7 +25,11 @@ impl Service {
         retired: &[String],
     ) -> Result<(), Error> {
         for (name, value) in accept_all(&self.definition.package.spec.parameters, new)? {
-            self.set_password(&name, text_of(&value), retired.contains(&name))?;
+            if self.is_held() {
+                self.replace_password(&name, text_of(&value))?;
+            } else {
+                self.set_password(&name, text_of(&value), retired.contains(&name))?;
+            }
         }
         for name in retired {
             self.retire_password(name)?;
@@ -56,19 +60,40 @@ impl Service {
             }
             Some(_) => return Err(PasswordError::Unfinished(name.to_owned()).into()),
         }
-        self.check_changeable(name)?;
+        self.check_password(name, &password)?;
 
-        let mut changed = self.definition.clone();
-        changed.parameters.insert(name.to_owned(), password.as_str().into());
-        // This checks the size of all parameters together.
-        changed.set(&Values::new())?;
-        changed.rehearse()?;
-
-        let keeps_old = changed.has_overlap(name) && !is_retired;
+        let keeps_old = self.definition.has_overlap(name) && !is_retired;
         let stage = RotationStage::Setting { keeps_old };
         self.definition
             .rotations
             .insert(name.to_owned(), Rotation { second_password: password, stage });
+        Ok(())
+    }
+
+    /// Publishes a password at once, and forgets the values of a restored record. These may have
+    /// leaked and been retired since the backup, so no overlap may make them valid again. The plan
+    /// runs after the adoption, because the system may have yet another value.
+    fn replace_password(&mut self, name: &str, password: String) -> Result<(), Error> {
+        let is_setting = self.definition.rotations.get(name).is_some_and(Rotation::is_setting);
+        if password == self.definition.text(name, None) && !is_setting {
+            return Ok(());
+        }
+        self.check_password(name, &password)?;
+
+        self.publish_password(name, &password.as_str().into());
+        let rotation = Rotation { second_password: password, stage: RotationStage::Retiring };
+        self.definition.rotations.insert(name.to_owned(), rotation);
+        Ok(())
+    }
+
+    fn check_password(&self, name: &str, password: &str) -> Result<(), Error> {
+        self.check_changeable(name)?;
+
+        let mut changed = self.definition.clone();
+        changed.parameters.insert(name.to_owned(), password.into());
+        // This checks the size of all parameters together.
+        changed.set(&Values::new())?;
+        changed.rehearse()?;
         Ok(())
     }
 

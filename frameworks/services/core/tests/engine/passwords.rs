@@ -220,3 +220,52 @@ fn cancelled_undo_warns_that_the_published_password_may_fail() {
     let warnings = world.scheduler.endpoints(service, false).unwrap().warnings;
     assert!(warnings[0].starts_with("nodes may refuse password"), "{warnings:?}");
 }
+
+#[test]
+fn restored_service_sets_no_password_until_it_is_adopted() {
+    let mut world = deployed(0);
+    world.set("password", "cancelled").unwrap();
+    let backup = world.store.clone();
+    world.plans(PlanAction::Cancel);
+    world.finish();
+
+    world.restore(&backup);
+    world.wait(60);
+    assert_eq!(published(&world), "old");
+    world.wait_because("password may have changed after the backup");
+
+    world.set("password", "old").unwrap();
+    world.adopt(false).unwrap();
+    assert_eq!(next_task(&mut world, "data-0"), ["old", "old", "false", "old"]);
+}
+
+#[test]
+fn repeated_change_after_a_restore_does_not_revive_the_retired_password() {
+    let mut world = deployed(0);
+    let backup = world.store.clone();
+    let change = json!({ "parameters": { "password": "new", "version": 2 } });
+    world.command(update(change.clone())).unwrap();
+    world.finish();
+    world.command(update(json!({ "retire": ["password"] }))).unwrap();
+    world.finish();
+
+    world.restore(&backup);
+    world.wait(60);
+    world.command(update(change)).unwrap();
+    assert_eq!(published(&world), "new");
+
+    world.adopt(false).unwrap();
+    assert_eq!(next_task(&mut world, "data-0"), ["new", "new", "false", "new"]);
+    world.finish();
+    assert!(!accepted(&world, "data-1").contains("old"));
+}
+
+#[test]
+fn adoption_with_an_unchanged_password_runs_no_task() {
+    let mut world = deployed(0);
+    world.restore(&world.store.clone());
+    world.wait(60);
+    world.set("password", "old").unwrap();
+    world.adopt(false).unwrap();
+    assert_eq!(world.finish(), "");
+}
