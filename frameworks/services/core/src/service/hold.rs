@@ -5,6 +5,7 @@
 //! tasks match the record, and it has no password that can change. Otherwise an operator adopts the
 //! tasks; see `adoption`.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::ops::Range;
 
@@ -168,16 +169,24 @@ impl Service {
         self.session.offering_agents.get(&id).or_else(|| known.find(|agent| agent.id == id))
     }
 
-    /// Returns the DNS labels of the unknown servers, with their addresses.
-    pub(super) fn stray_labels<'a>(&'a self, cx: &'a Context) -> Vec<(&'a str, IpAddr)> {
-        let mut labels = Vec::new();
+    /// Adds the DNS labels of the unknown servers to those of the record.
+    pub(super) fn add_stray_labels<'a>(
+        &'a self,
+        labels: &mut BTreeMap<&'a str, IpAddr>,
+        cx: &'a Context,
+    ) {
         for (id, Stray { status, .. }) in cx.engine.holds.strays(&self.owner()) {
             let task = TaskName::parse(id.as_str());
             if task.helper.is_some() {
                 continue;
             }
-            let Some(ip) = self.agent_of(status).and_then(|agent| agent.ip) else { continue };
-            labels.push((task.node, ip));
+            let Some(agent) = self.agent_of(status) else { continue };
+            let Some(ip) = agent.ip else { continue };
+            labels.insert(task.node, ip);
+
+            // A silent server cannot withdraw its claim, so that claim yields to any other claim.
+            let is_silent = cx.engine.conditions().get(&agent.id).suspicion.is_some()
+                || status.state() == v1::TaskState::TaskUnreachable;
 
             let mut pod = Pod::default();
             pod.apply_check(status, 0);
@@ -185,11 +194,11 @@ impl Service {
                 task.node_type().and_then(|kind| self.definition.package.spec.nodes.get(kind));
             if let Some(leader) = kind.and_then(|kind| kind.leader.as_deref())
                 && pod.readiness > Readiness::Ready
+                && !(is_silent && labels.contains_key(leader))
             {
-                labels.push((leader, ip));
+                labels.insert(leader, ip);
             }
         }
-        labels
     }
 
     pub(super) fn hold_reasons(&self, cx: &Context) -> Vec<String> {

@@ -15,13 +15,18 @@ impl Service {
             .values()
             .filter(|node| keeps_leader_name(node))
             .filter_map(|node| Some((self.definition.type_of(node).leader.as_ref()?, node)));
-        let mut names = BTreeMap::new();
-        names.extend(self.nodes.iter().chain(leaders).filter_map(|(label, node)| {
-            Some((format!("{label}.{}", self.name()), node.location()?.agent.ip?))
-        }));
-        for (label, ip) in self.stray_labels(cx) {
-            names.insert(format!("{label}.{}", self.name()), ip);
-        }
+        let mut labels = BTreeMap::new();
+        labels.extend(
+            self.nodes
+                .iter()
+                .chain(leaders)
+                .filter_map(|(label, node)| Some((label.as_str(), node.location()?.agent.ip?))),
+        );
+        self.add_stray_labels(&mut labels, cx);
+        let names = labels
+            .into_iter()
+            .map(|(label, ip)| (format!("{label}.{}", self.name()), ip))
+            .collect();
 
         let old = std::mem::replace(&mut self.session.names, names);
         let new = &self.session.names;

@@ -53,6 +53,23 @@ fn silent_leader_keeps_its_name_until_another_node_claims_it() {
 }
 
 #[test]
+fn silent_leader_that_the_backup_lacks_yields_its_name() {
+    for condition in [Condition::Suspect, Condition::Unreachable] {
+        let mut world = World::deployed();
+        let backup = world.store.clone();
+        world.crash("data-0");
+        world.finish();
+        world.restore(&backup);
+        world.wait(60);
+        expect_primary(&mut world, Some("data-0"));
+
+        world.set_condition(world.agent_of("data-0"), condition);
+        check(&mut world, "data-1", 10);
+        expect_primary(&mut world, Some("data-1"));
+    }
+}
+
+#[test]
 fn resumed_leader_does_not_take_the_name_from_its_successor() {
     let mut world = World::deployed();
     check(&mut world, "data-0", 1);
