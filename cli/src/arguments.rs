@@ -23,7 +23,7 @@ use std::sync::Arc;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, Args, CommandFactory, Parser, Subcommand};
 use mezzo_enrollment::{CiSession, Directory};
-use mezzo_sdk::{Identity, IdentityFlags, Master};
+use mezzo_sdk::{ConnectError, Identity, IdentityFlags, Master};
 
 use crate::app::{
     AppArguments, DomainArguments, EventsArguments, JobArguments, NotifyArguments, RoutesArguments,
@@ -31,6 +31,7 @@ use crate::app::{
 };
 use crate::backup::BackupArguments;
 use crate::client::context::{ContextCommand, ContextName, LeadersFile};
+use crate::client::local_machine;
 use crate::cluster::admin::{DrainArguments, MaintenanceCommand, QuotaCommand, WeightsCommand};
 use crate::cluster::can_i::CanIArguments;
 use crate::cluster::images::ImagesArguments;
@@ -170,7 +171,14 @@ impl Global {
         // A CI login writes no file, even on a machine that has contexts.
         let leaders =
             if self.ci_session.is_some() { LeadersFile::default() } else { LeadersFile::locate() };
-        Ok(Master::connect_with_memory(self.identity()?, &self.master, Arc::new(leaders)).await?)
+        let is_default = self.master == DEFAULT_MASTER && self.ci_session.is_none();
+
+        match Master::connect_with_memory(self.identity()?, &self.master, Arc::new(leaders)).await {
+            Err(error @ ConnectError::Unreachable { .. }) if is_default => {
+                Err(Failure::from(error).hint(local_machine::advice()))
+            }
+            connected => Ok(connected?),
+        }
     }
 }
 
