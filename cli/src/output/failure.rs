@@ -214,6 +214,13 @@ impl From<ConnectError> for Failure {
 
 impl From<OperatorError> for Failure {
     fn from(error: OperatorError) -> Self {
+        // The server's address and the name of its call do not help with a denial.
+        if let OperatorError::Refused { code: 403, message, .. } = &error
+            && !message.trim().is_empty()
+        {
+            return Failure::new(message.trim());
+        }
+
         // Also treat code 500 as an unavailable master, because the SDK reports HTTP/2 protocol
         // errors with that code.
         let is_master_unavailable = matches!(
@@ -262,6 +269,19 @@ mod tests {
     fn messages_cannot_control_the_terminal() {
         let failure = Failure::new("task 'a\u{1b}[2J' ended").hint("b\r");
         assert_eq!(failure.render(false), "error: task 'a\\u{1b}[2J' ended\nhint: b\\r\n");
+    }
+
+    #[test]
+    fn denial_omits_the_name_of_the_call() {
+        let status = |code| OperatorError::Refused {
+            server: ServerKind::Master,
+            address: "m:1".to_owned(),
+            call: "DRAIN_AGENT".to_owned(),
+            code,
+            message: "no\n".to_owned(),
+        };
+        assert_eq!(Failure::from(status(403)).render(false), "error: no\n");
+        assert!(Failure::from(status(400)).render(false).contains("DRAIN_AGENT"));
     }
 
     #[test]
