@@ -82,19 +82,12 @@ impl<'a> Client<'a> {
         Ok(files.filter(|files| files.iter().all(is_key)))
     }
 
-    /// Opens or creates the bucket and the repository, and then writes, reads and deletes a test
-    /// file.
+    /// Opens or creates the repository, and then writes, reads and deletes a test file. Refuses a
+    /// missing bucket, whose name is probably mistyped.
     pub fn check_access(&self) -> Result<(), StepError> {
         let snapshots = match self.snapshots() {
             Err(error) if error.kind == ErrorKind::NoRepository => {
                 self.init()?;
-                Vec::new()
-            }
-            Err(error) if error.kind == ErrorKind::NoBucket => {
-                self.init().map_err(|error| {
-                    let reason = format!("could not create it: {}", error.reason);
-                    ErrorKind::NoBucket.because(reason)
-                })?;
                 Vec::new()
             }
             list => list?.snapshots,

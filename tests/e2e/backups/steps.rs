@@ -347,9 +347,11 @@ fn failures_name_their_cause() -> Result<()> {
     root.storage = Storage { ca_certificate: None, ..storage.clone() };
     assert_eq!(root.failure(Action::Check)?, ErrorKind::Unreachable);
 
-    // Only the test of a storage creates its bucket.
+    // The test of a storage must not create a mistyped bucket.
     root.storage = Storage { bucket: "other".to_owned(), ..storage.clone() };
+    assert_eq!(root.failure(Action::Check)?, ErrorKind::NoBucket);
     assert_eq!(root.failure(Action::List)?, ErrorKind::NoBucket);
+    root.storage = storage;
     root.run(Action::Check)?;
 
     // A wrong password must not become that of a new repository.
@@ -357,7 +359,6 @@ fn failures_name_their_cause() -> Result<()> {
     let upload = Action::Upload { id: id(1), volumes: volumes() };
     assert_eq!(root.failure(upload)?, ErrorKind::WrongPassword);
     root.password = PASSWORD;
-    root.storage = storage;
 
     root.script("head -c 1000000 /dev/urandom >file")?;
     let pass = root.copy(1)?;
