@@ -2,8 +2,10 @@
 //! of volumes belong to `mezzo app`.
 
 mod flags;
+mod pending_password;
 
-pub(crate) use self::flags::{StorageFlags, generate_password, read_secret_key};
+pub(crate) use self::flags::{StorageFlags, read_secret_key};
+pub(crate) use self::pending_password::PendingPassword;
 use crate::app::{StorageArguments, backup_storage};
 use crate::arguments::Global;
 #[cfg(feature = "daemons")]

@@ -3,7 +3,6 @@
 use std::path::{Path, PathBuf};
 
 use mezzo_backups::{Storage, StorageError};
-use uuid::Uuid;
 
 use crate::app::read_secret;
 use crate::output::failure::Failure;
@@ -63,11 +62,6 @@ impl StorageFlags {
             ))),
         }
     }
-}
-
-/// Returns a password with 122 random bits.
-pub(crate) fn generate_password() -> String {
-    Uuid::new_v4().simple().to_string()
 }
 
 /// Reads the secret key of a storage from stdin, or from a hidden prompt on a terminal.

@@ -26,10 +26,10 @@ use serde_json::{Value, json};
 
 use self::archive::Archive;
 pub(crate) use self::settings::SETTINGS_FILE;
-use self::settings::Settings;
+use self::settings::{Settings, create_directory};
 use crate::arguments::values::positive_duration;
 use crate::arguments::{DEFAULT_MASTER, Global};
-use crate::backup::{StorageFlags, generate_password, read_secret_key};
+use crate::backup::{PendingPassword, StorageFlags, read_secret_key};
 use crate::client::context::renew_certificate;
 use crate::client::scheduler::Client;
 use crate::cluster::DEFAULT_PATH;
@@ -42,6 +42,9 @@ use crate::output::{self, Format, Row, api_json, print_text};
 const DEFAULT_MAX_AGE: Duration = Duration::from_hours(3);
 /// The plain count keeps the next run from replacing a manual backup of the same hour.
 const DEFAULT_KEEP: &str = "24,24h,7d,4w";
+/// Name of the [`PendingPassword`] in the cache directory. The settings have the password before it
+/// encrypts a backup.
+const PENDING_PASSWORD_FILE: &str = "new-password";
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
@@ -206,8 +209,7 @@ impl Machine {
         let current = Settings::read(&self.config_dir)?;
         let current = current.as_ref();
         let known_password = choose_password(flags.storage.password()?, current)?;
-        let is_generated = known_password.is_none();
-        if is_generated {
+        if known_password.is_none() {
             // On a laptop or an agent, the new password would lock the masters out of the prefix.
             self.global.connect().await.map_err(|_| {
                 Failure::new("no master answers on this machine, so the storage was not set").hint(
@@ -217,6 +219,8 @@ impl Machine {
             })?;
         }
 
+        create_directory(&self.cache_dir)?;
+        let pending = PendingPassword::at(self.cache_dir.join(PENDING_PASSWORD_FILE));
         let keep = match flags.keep.or(current.map(|current| current.keep)) {
             Some(keep) => keep,
             None => DEFAULT_KEEP.parse::<Keep>().map_err(|error| Failure::of(&error))?,
@@ -226,22 +230,23 @@ impl Machine {
         let settings = Settings {
             storage,
             secret_key: read_secret_key().await?,
-            password: known_password.unwrap_or_else(generate_password),
+            password: known_password.map_or_else(|| pending.read_or_generate(), Ok)?,
             keep,
             max_age_seconds: Seconds(max_age.unwrap_or(DEFAULT_MAX_AGE)),
             restic: restic.or_else(|| current?.restic.clone()),
         };
 
         let archive = Archive::open(&settings, &self.cache_dir).await?;
-        // The test creates the repository, even if it fails later, so the password comes first.
-        if is_generated {
-            print_text(&format!("{}\n", settings.password))?;
-        }
         archive.test()?;
         settings.write(&self.config_dir)?;
 
+        let is_unseen = pending.read()?.is_some_and(|password| password == settings.password);
+        if is_unseen {
+            print_text(&format!("{}\n", settings.password))?;
+            pending.remove();
+        }
         note(&format!("the masters' state now goes to {}", settings.storage));
-        if is_generated {
+        if is_unseen {
             warn("keep the printed password outside the cluster; the backups need it");
         }
         note(&format!(

@@ -32,6 +32,26 @@ fn wrong_password_or_key_leaves_the_storage_as_it_was() -> Result<()> {
 }
 
 #[test]
+fn password_is_printed_once_it_is_in_use_also_after_an_interruption() -> Result<()> {
+    Fixture::with(1, |fixture| {
+        let laptop = &fixture.laptop;
+        let set = fixture.s3.storage_command("shop");
+        let mistyped = set.replace("s3://bucket", "s3://bukcet");
+        ensure!(laptop.script(&format!("! {{ {mistyped}; }}"))?.is_empty(), "printed a password");
+
+        // The command fails after the storage has taken effect, and before it shows the password.
+        check_refusal(laptop, &format!("{set} >/dev/full"), "could not write to stdout")?;
+        fixture.run("backup storage show")?;
+        let password = fixture.set_storage()?;
+        ensure!(!password.is_empty() && fixture.set_storage()?.is_empty());
+
+        fixture.run("backup storage rm")?;
+        laptop.script(&format!("echo {password} >password; {set} --password-file password"))?;
+        Ok(())
+    })
+}
+
+#[test]
 fn other_role_reaches_neither_the_storage_nor_the_snapshots() -> Result<()> {
     Fixture::with(1, |fixture| {
         fixture.set_storage()?;

@@ -46,6 +46,8 @@ fn state_reaches_the_bucket_and_returns_with_only_the_password_and_the_keys() ->
     assert_contains(&verdict(master)?, "warning the masters' state has no backup");
 
     master.run(&["app", "create", "kept", "--instances=0", "--", "true"])?;
+    let wrong_key = set.replace(S3Server::SECRET_KEY, "wrong-secret-key");
+    assert_eq!(master.script(&format!("! {{ {wrong_key}; }}"))?, "", "no password is in use yet");
     let password = master.script(&set)?;
     assert_contains(&verdict(master)?, "ok the masters' state is backed up");
     let settings = master.config_dir().join("masters-backup.json");

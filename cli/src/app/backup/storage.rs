@@ -18,7 +18,8 @@ use crate::app::client::{Client, RequestError, SchedulerFlag};
 use crate::app::domains::percent_encoded;
 use crate::app::{backup_facts, default_role_of_apps, show};
 use crate::arguments::Global;
-use crate::backup::{StorageFlags, generate_password, read_secret_key};
+use crate::backup::{PendingPassword, StorageFlags, read_secret_key};
+use crate::client::context::ContextsFile;
 use crate::client::scheduler::candidates;
 use crate::output::failure::{Failure, note, warn};
 
@@ -59,7 +60,7 @@ enum StorageCommand {
 struct Requested<'a> {
     #[serde(flatten)]
     storage: &'a RoleStorage,
-    /// Null unless the command has generated the password.
+    /// Null unless the command has generated the password, or takes it from an interrupted command.
     password: Option<&'a str>,
 }
 
@@ -116,38 +117,59 @@ async fn set(client: &Client, role: &str, flags: &StorageFlags) -> Result<(), Fa
     let current = find(client, role).await?;
     let secret_key = read_secret_key().await?;
 
-    let generated = (given.is_none() && current.is_none()).then(generate_password);
     let mut secrets = NewSecrets { master: client.global.connect().await?, role, added: vec![] };
-    let password = given.or_else(|| generated.clone());
+    let pending = pending_password(&client.global, role);
+    let unseen = match (&given, &current, &pending) {
+        (Some(_), ..) | (None, Some(_), None) => None,
+        (None, Some(current), Some(pending)) => secrets.if_in_use(pending.read()?, current).await?,
+        (None, None, Some(pending)) => {
+            let password = pending.read_or_generate()?;
+            note(&format!(
+                "testing the storage; the new password waits in {} until a test passes",
+                pending.path().display()
+            ));
+            Some(password)
+        }
+        (None, None, None) => {
+            return Err(Failure::new("a new password needs a file until the storage is tested")
+                .hint("with MEZZO_LOGIN or without a home directory, pass --password-file"));
+        }
+    };
+
+    let password = given.or_else(|| unseen.clone());
     let password_version = secrets.store_password(password, current.as_ref()).await?;
     let secret_key_version = secrets.store(RoleStorage::SECRET_KEY_SECRET, secret_key).await?;
     let request =
         RoleStorage { role: role.to_owned(), storage, password_version, secret_key_version };
 
-    // The storage can take effect after this command has died, so the password comes first.
-    let line = generated.as_ref().map(|password| format!("{password}\n")).unwrap_or_default();
-    show::print(client, &Requested { storage: &request, password: generated.as_deref() }, &line)?;
-
-    if let Err(refusal) = test(client, &request).await? {
+    let tested = test(client, &request).await.map_err(|failure| {
+        failure.hint("the storage may still take effect; repeat this command to find out")
+    })?;
+    if let Err(refusal) = tested {
         secrets.discard().await;
-        if generated.is_some() {
-            // The test creates a repository first, and may have failed at a later step.
-            note(
-                "keep the printed password: if the next attempt reports a wrong password for a new \
-                 prefix, pass this password with --password-file",
-            );
-        }
         return Err(refusal);
     }
 
+    let line = unseen.as_ref().map(|password| format!("{password}\n")).unwrap_or_default();
+    show::print(client, &Requested { storage: &request, password: unseen.as_deref() }, &line)?;
     note(&format!("the backups of the role {role} now go to {}", request.storage));
-    if generated.is_some() {
+    if let (Some(_), Some(pending)) = (unseen, pending) {
+        pending.remove();
         warn(
             "keep the printed password outside the cluster; it is not shown again, and the backups \
              cannot be read without it",
         );
     }
     Ok(())
+}
+
+/// Returns `None` if there is no place for a file that outlives the command, as on a runner of CI.
+fn pending_password(global: &Global, role: &str) -> Option<PendingPassword> {
+    if global.ci_session.is_some() {
+        return None;
+    }
+    let contexts = ContextsFile::locate().ok()?;
+    Some(PendingPassword::at(contexts.backup_password_path(&global.master, role)))
 }
 
 /// Asks the scheduler to test and use a storage. The outer error leaves the outcome unknown, and
@@ -242,6 +264,18 @@ impl NewSecrets<'_> {
             self.added.push(format!("{name}@{}", stored.version));
         }
         Ok(stored.version)
+    }
+
+    /// Returns `password` if `current` uses it. The masters reveal that only by its version.
+    async fn if_in_use(
+        &mut self,
+        password: Option<String>,
+        current: &RoleStorage,
+    ) -> Result<Option<String>, Failure> {
+        let Some(password) = password else { return Ok(None) };
+        let version = self.store(RoleStorage::PASSWORD_SECRET, password.clone()).await?;
+        self.discard().await;
+        Ok((version == current.password_version).then_some(password))
     }
 
     /// Returns the version of the password. Refuses a password that differs from the current one.

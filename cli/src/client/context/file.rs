@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 
 use mezzo_atomic_file::Draft;
 use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
 
 use super::{Context, ContextName};
 use crate::output::failure::Failure;
@@ -61,6 +62,14 @@ impl ContextsFile {
     /// context. `mezzo context rm` deletes the directory.
     pub(crate) fn identity_directory(&self, name: &ContextName) -> PathBuf {
         self.path.with_extension("identities").join(name.to_string())
+    }
+
+    /// Returns the file in which a new password for the backups of `role` waits until it is
+    /// printed. `masters` tells the clusters apart.
+    pub(crate) fn backup_password_path(&self, masters: &str, role: &str) -> PathBuf {
+        let digest = Sha256::digest(format!("{masters} {role}"));
+        let id = u32::from_be_bytes([digest[0], digest[1], digest[2], digest[3]]);
+        self.directory().join(format!("backup-password-{id:08x}"))
     }
 
     /// Returns the path of the file with the latest leaders, or `None` for a user without contexts.
