@@ -59,7 +59,7 @@ pub(crate) use self::job::{JobArguments, job};
 pub(crate) use self::journal::{EventsArguments, events};
 pub(crate) use self::list::{AppRow, now, readiness};
 pub(crate) use self::logs::{app_of, log_name};
-pub(crate) use self::names::{names, takes_name};
+pub(crate) use self::names::{names, suggest_name, takes_name};
 pub(crate) use self::notify::{NotifyArguments, notify};
 use self::project::{MessageFlag, PullFlag};
 pub(crate) use self::routes::settings::{RouterSettingsArguments, router_settings};

@@ -86,7 +86,12 @@ impl Client {
     }
 
     pub(super) async fn status(&self, id: &PathId) -> Result<AppStatus, RequestError> {
-        let mut status = self.get(&format!("{PREFIX}/apps{id}")).await?;
+        let mut answer = self.get(&format!("{PREFIX}/apps{id}")).await;
+        if let Err(RequestError::Refused(StatusCode::NOT_FOUND, refusal)) = &mut answer {
+            refusal.unknown_app = Some(id.clone());
+        }
+
+        let mut status: AppStatus = answer?;
         self.name_troubled_machines(&mut status).await;
         Ok(status)
     }

@@ -3,6 +3,8 @@
 //!
 //! The gRPC error of the failed request is not enough. It does not reveal that a master requires
 //! TLS, or which masters are down when no leader can be elected.
+//!
+//! Also suggests similar names for an app or a task that was not found.
 
 use std::time::Duration;
 
@@ -13,6 +15,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
+use crate::app::suggest_name;
 use crate::arguments::Global;
 use crate::output::failure::Failure;
 
@@ -31,9 +34,15 @@ enum Probe {
     NoResponse,
 }
 
-/// Returns a more helpful failure if the masters' state explains `failure`, and otherwise `failure`
-/// itself.
+/// Returns a more helpful failure if the cluster's state explains `failure`, and otherwise
+/// `failure` itself.
 pub(crate) async fn diagnose(global: &Global, failure: Failure) -> Failure {
+    if let Some(name) = failure.unknown_name()
+        && let Ok(Some(hint)) = timeout(PROBE_TIMEOUT, suggest_name(global, name)).await
+    {
+        return failure.hint(hint);
+    }
+
     if !failure.is_master_unavailable() {
         return failure;
     }

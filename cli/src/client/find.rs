@@ -85,7 +85,9 @@ fn task_and_matches<'t>(
             let instance = TaskNames::of(similar).map(|names| names.instance());
             failure.hint(format!("did you mean {:?}?", instance.as_ref().unwrap_or(&similar.name)))
         }
-        None => failure.hint("`mezzo ps --all` lists all tasks, including ended tasks"),
+        None => failure
+            .hint("`mezzo ps --all` lists all tasks, including ended tasks")
+            .with_unknown_name(wanted),
     })
 }
 

@@ -26,6 +26,7 @@ pub(crate) struct Failure {
     needs_restart: bool,
     is_master_unavailable: bool,
     error_code: Option<ErrorCode>,
+    unknown_name: Option<Box<str>>,
 }
 
 impl Failure {
@@ -39,6 +40,7 @@ impl Failure {
             needs_restart: false,
             is_master_unavailable: false,
             error_code: None,
+            unknown_name: None,
         }
     }
 
@@ -88,6 +90,16 @@ impl Failure {
     pub(crate) fn hint(mut self, hint: impl Into<String>) -> Self {
         self.hint = Some(hint.into());
         self
+    }
+
+    /// Records that no app or task has this name, so that similar names can replace the hint.
+    pub(crate) fn with_unknown_name(mut self, name: &str) -> Self {
+        self.unknown_name = Some(name.into());
+        self
+    }
+
+    pub(crate) fn unknown_name(&self) -> Option<&str> {
+        self.unknown_name.as_deref()
     }
 
     /// Marks the failure as one that a restart resolves. The program then re-executes itself with

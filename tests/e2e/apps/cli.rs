@@ -84,6 +84,9 @@ fn image_is_served_and_a_broken_version_rolls_back() {
     assert_failed(&broken, "status 3");
     assert_eq!(fixture.task_ids("/web"), tasks);
     assert_eq!(fixture.cli("app logs web --failed"), "no database");
+    for typo in ["app logs wbe", "exec wbe -- true"] {
+        assert_failed(&fixture.try_cli(typo), "did you mean /web?");
+    }
     assert_contains(&fixture.cli("app logs web --failed --timestamps"), "Z no database");
     assert_failed(&fixture.try_cli("app rollback web"), "no earlier release");
 }

@@ -10,7 +10,7 @@ use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
 use hyper::{Method, Request, Response, StatusCode, Uri, header};
 use mezzo_access::{SchedulerKind, dial};
-use mezzo_apps_model::Detail;
+use mezzo_apps_model::{Detail, PathId};
 use mezzo_discovery::DIAL_DELAY;
 use mezzo_sdk::Identity;
 use serde::Deserialize;
@@ -36,6 +36,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// Maximum size of a response or event. It fits the status of 100,000 apps.
 const BYTES_MAX: usize = 256 << 20;
+const LISTS_HINT: &str = "`mezzo app ls`, `mezzo job ls` and `mezzo service ls` list the names";
 
 type Cause = Box<dyn Error + Send + Sync>;
 
@@ -77,6 +78,9 @@ pub(crate) struct Refusal {
     pub(crate) message: String,
     pub(crate) details: Vec<Detail>,
     deployments: Vec<IgnoredAny>,
+    /// The app that the request has named. The client adds it to a 404.
+    #[serde(skip)]
+    pub(crate) unknown_app: Option<PathId>,
 }
 
 impl Client {
@@ -331,12 +335,14 @@ impl From<RequestError> for Failure {
                 Failure::new("an earlier deployment of this app has not ended")
                     .hint("--force replaces that deployment; --dry-run names the app")
             }
+            RequestError::Refused(_, Refusal { message, unknown_app: Some(id), .. }) => {
+                Failure::new(message).hint(LISTS_HINT).with_unknown_name(id.as_str())
+            }
             RequestError::Refused(status, Refusal { message, .. }) => match status {
                 StatusCode::UNAUTHORIZED => {
                     Failure::new(message).hint("pass --credential FILE or --token FILE")
                 }
-                StatusCode::NOT_FOUND => Failure::new(message)
-                    .hint("`mezzo app ls`, `mezzo job ls` and `mezzo service ls` list the names"),
+                StatusCode::NOT_FOUND => Failure::new(message).hint(LISTS_HINT),
                 _ => Failure::new(message),
             },
         }
