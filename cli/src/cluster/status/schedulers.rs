@@ -24,6 +24,8 @@ use crate::output::machines::Machines;
 /// Maximum number of apps or services whose problems are listed, which keeps the report on one
 /// screen.
 const PROBLEMS_MAX: usize = 5;
+/// The states of apps that need attention, the most urgent first.
+const APP_FAULTS: [&str; 6] = ["down", "degraded", "failed", "held", "paused", "waiting"];
 
 /// The answer of a scheduler.
 pub(super) struct Summary<T> {
@@ -64,36 +66,44 @@ pub(super) async fn apps(global: &Global, frameworks: &GetFrameworks) -> Summary
 }
 
 fn summarize_apps(check: Check, statuses: &[AppStatus], held: &[Held]) -> Finding {
-    let mut tally = Tally::new(&["down", "degraded", "failed", "held", "paused", "waiting"])
-        .starting_with("down");
+    let mut tally = Tally::new(&APP_FAULTS).starting_with("down");
     // A held app that is down appears in both states, because each needs its own remedy.
     let is_counted = |status: &&AppStatus| {
         status.app.mezzo.job.is_none() && (status.down || !status.held || held.is_empty())
     };
-    for status in statuses.iter().filter(is_counted) {
-        tally.add(AppRow::new(status).state, &status.app.id.to_string());
-    }
-    for held in held {
-        tally.add("held", held.id.as_str());
+    let counted = statuses.iter().filter(is_counted);
+    let mut states = Vec::from_iter(counted.map(|it| (AppRow::new(it).state, &it.app.id)));
+    states.extend(held.iter().map(|held| ("held", &held.id)));
+    for (state, id) in &states {
+        tally.add(state, id.as_str());
     }
 
     let mut unknown = Vec::from_iter(statuses.iter().filter(|status| status.unknown > 0));
     unknown.sort_by_key(|status| !status.down);
-    let problems = unknown.iter().map(|status| format!("{}: {}", status.app.id, readiness(status)));
-    let warnings = statuses.iter().filter_map(|status| {
+    let mut problems = Vec::from_iter(unknown.iter().map(|it| (&it.app.id, readiness(it))));
+    problems.extend(statuses.iter().filter_map(|status| {
         let warning = status.cleanup_warning.as_ref().or(status.image_warning.as_ref())?;
-        Some(format!("{}: {warning}", status.app.id))
-    });
+        Some((&status.app.id, warning.clone()))
+    }));
 
-    let remedy = "`mezzo app explain APP` gives the reason";
-    let mut finding = match join_problems(problems.chain(warnings).collect()) {
+    let first = most_urgent(&states).or(problems.first().map(|(id, _)| *id));
+    let remedy = first.map(|id| format!("`mezzo app explain {id}` gives the reason"));
+    let remedy = remedy.unwrap_or_default();
+    let problems = problems.iter().map(|(id, problem)| format!("{id}: {problem}"));
+    let mut finding = match join_problems(problems.collect()) {
         Some(problems) => check.warning(format!("{tally}; {problems}"), remedy),
-        None => tally.finding(check, remedy),
+        None => tally.finding(check, &remedy),
     };
     if tally.has("down") {
         finding.level = Level::Error;
     }
     finding
+}
+
+/// Returns the first app in the most urgent of the states that need attention.
+fn most_urgent<'a>(states: &[(&str, &'a PathId)]) -> Option<&'a PathId> {
+    let in_state = |fault: &&str| states.iter().find(|(state, _)| state == fault);
+    APP_FAULTS.iter().find_map(in_state).map(|(_, id)| *id)
 }
 
 /// Returns a finding for each app that has not returned with its project.
@@ -197,28 +207,28 @@ pub(super) async fn services(
             tally.add(&status.state.to_string(), &status.name);
         }
 
-        match service_problems(statuses) {
-            Some(problems) => check.warning(
-                format!("{tally}; {problems}"),
-                "`mezzo service explain NAME` gives the reason",
-            ),
-            None => check.ok(tally.to_string()),
-        }
+        let problems = service_problems(statuses);
+        let Some((first, _)) = problems.first() else { return check.ok(tally.to_string()) };
+        let parts = problems.iter().map(|(name, problem)| format!("{name}: {problem}"));
+        check.warning(
+            format!("{tally}; {}", join_problems(parts.collect()).unwrap_or_default()),
+            format!("`mezzo service explain {first}` gives the reason"),
+        )
     };
     ask(global, frameworks, check, SchedulerKind::SERVICES, "/v1/services", summarize).await
 }
 
-/// Returns text such as `db: backup has failed, 1 of 3 nodes is down`.
-fn service_problems(statuses: &[ServiceStatus]) -> Option<String> {
-    let mut parts = Vec::new();
+/// Returns the names of services, each with text such as `backup has failed, 1 of 3 nodes is down`.
+fn service_problems(statuses: &[ServiceStatus]) -> Vec<(&str, String)> {
+    let mut found = Vec::new();
     for ServiceStatus { name, state, problems, .. } in statuses {
         if !problems.is_empty() {
-            parts.push(format!("{name}: {}", problems.join(", ")));
+            found.push((name.as_str(), problems.join(", ")));
         } else if matches!(state, ServiceState::Degraded | ServiceState::Failed) {
-            parts.push(format!("{name}: {state}"));
+            found.push((name.as_str(), state.to_string()));
         }
     }
-    join_problems(parts)
+    found
 }
 
 fn join_problems(mut parts: Vec<String>) -> Option<String> {
@@ -304,4 +314,16 @@ pub(super) async fn ask<T: DeserializeOwned>(
     in_time(&format!("the {kind}"), request).await.unwrap_or_else(|failure| {
         check.failed(Level::Error, &failure, "run `mezzo doctor` on the scheduler's machine").into()
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn remedy_is_for_the_most_urgent_app() {
+        let [a, b, c] = ["/a", "/b", "/c"].map(|id| id.parse::<PathId>().unwrap());
+        assert_eq!(most_urgent(&[("running", &a), ("waiting", &b), ("down", &c)]), Some(&c));
+        assert_eq!(most_urgent(&[("running", &a)]), None);
+    }
 }
