@@ -14,7 +14,7 @@ use serde_json::json;
 
 use super::client::{Client, RequestError, SchedulerFlag};
 use super::domains::percent_encoded;
-use super::secret::{default_role_of_apps, input};
+use super::secret::input;
 use crate::arguments::Global;
 use crate::output::failure::{Failure, note};
 use crate::output::quantity::age;
@@ -64,8 +64,8 @@ enum NotifyCommand {
 struct TargetFlags {
     /// Name of the target, such as chat.
     name: String,
-    /// Top-level role whose events the target gets [default: the context's role, or else the
-    /// default role of apps]
+    /// Top-level role whose events the target gets [default: the context's role, or else
+    /// --cluster]
     #[arg(long)]
     role: Option<String>,
     /// Select a target for the cluster and all roles. Needs an administrator.
@@ -100,14 +100,11 @@ enum Events {
 }
 
 impl TargetFlags {
-    async fn id(&self, client: &Client) -> Result<TargetId, Failure> {
-        let role = match (&self.role, &client.global.default_role) {
-            _ if self.cluster => None,
-            (Some(role), _) => Some(role.clone()),
-            (None, Some(role)) => Some(top_level_role(role).to_owned()),
-            (None, None) => Some(top_level_role(&default_role_of_apps(client).await?).to_owned()),
-        };
-        TargetId::new(role.as_deref(), &self.name).map_err(|error| Failure::of(&error))
+    /// An administrator's context has no role, and its user wants to hear of all teams.
+    fn id(&self, context_role: Option<&str>) -> Result<TargetId, Failure> {
+        let role = self.role.as_deref().or(context_role.map(top_level_role));
+        let owner = if self.cluster { None } else { role };
+        TargetId::new(owner, &self.name).map_err(|error| Failure::of(&error))
     }
 }
 
@@ -121,12 +118,12 @@ pub(crate) async fn notify(global: &Global, arguments: NotifyArguments) -> Resul
             output::print(global.output, &Vec::from_iter(targets.into_iter().map(TargetRow::new)))?;
         }
         NotifyCommand::Test(target) => {
-            let id = target.id(client).await?;
+            let id = target.id(client.global.default_role.as_deref())?;
             change(client, Method::POST, &target_path(&id, "/test")).await?;
             note(&format!("{id} has accepted a sample message"));
         }
         NotifyCommand::Rm(target) => {
-            let id = target.id(client).await?;
+            let id = target.id(client.global.default_role.as_deref())?;
             change(client, Method::DELETE, &target_path(&id, "")).await?;
             note(&format!("removed {id}"));
         }
@@ -150,7 +147,7 @@ pub(crate) async fn notify(global: &Global, arguments: NotifyArguments) -> Resul
 
 async fn add(client: &Client, arguments: AddArguments) -> Result<(), Failure> {
     let AddArguments { target, on, heartbeat, template, force } = arguments;
-    let id = target.id(client).await?;
+    let id = target.id(client.global.default_role.as_deref())?;
 
     let on = match on {
         Events::Failures => Selection::Failures,
@@ -173,9 +170,6 @@ async fn add(client: &Client, arguments: AddArguments) -> Result<(), Failure> {
     }
 
     note(&format!("added {id}; `{}` sends a sample", added.test_command()));
-    if id.role().is_some() && target.role.is_none() && client.global.default_role.is_none() {
-        note("for the events of other roles and of the machines, add a target with --cluster");
-    }
     Ok(())
 }
 
@@ -194,7 +188,7 @@ fn failure(error: RequestError) -> Failure {
         RequestError::Refused(StatusCode::NOT_FOUND, _) => Failure::from(error)
             .hint("`mezzo notify ls` lists the targets; --role or --cluster selects their owner"),
         RequestError::Refused(StatusCode::FORBIDDEN, _) => Failure::from(error).hint(
-            "developers manage the targets of their roles; --cluster and `allow` need an administrator",
+            "--role selects one of your roles; the cluster's targets and `allow` need an administrator",
         ),
         _ => error.into(),
     }
@@ -282,5 +276,23 @@ impl Row for NetworkRow {
 
     fn cells(&self) -> Vec<String> {
         vec![self.network.clone()]
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn target_without_any_role_belongs_to_the_cluster() {
+        let owner = |role: Option<&str>, cluster, context_role| {
+            let flags = TargetFlags { name: "chat".into(), role: role.map(Into::into), cluster };
+            flags.id(context_role).unwrap().role().map(str::to_owned)
+        };
+
+        assert_eq!(owner(None, false, None), None);
+        assert_eq!(owner(None, true, Some("shop")), None);
+        assert_eq!(owner(None, false, Some("shop/eu")).as_deref(), Some("shop"));
+        assert_eq!(owner(Some("bank"), false, Some("shop")).as_deref(), Some("bank"));
     }
 }
