@@ -139,6 +139,7 @@ async fn create(
 
     let own = client.whoami().await?.grant;
     let defaults = own.filter(|own| own.permissions() != PermissionSet::Admin);
+    grant.check_roles(defaults.as_ref())?;
     let grant = grant.apply(defaults.as_ref()).map_err(|error| match error {
         GrantError::NoRole => Failure::of(&error).hint("pass --role ROLE, or --permissions viewer"),
         _ => Failure::of(&error),

@@ -55,6 +55,10 @@ pub(crate) struct GrantFlags {
     /// Users of the agents' machines that a developer's tasks may run as [default: nobody]
     #[arg(long = "unix-user", value_name = "USER,…", value_delimiter = ',')]
     unix_users: Option<Vec<String>>,
+
+    /// Accept a role that cannot have apps or jobs, such as the role of a Mesos framework.
+    #[arg(long)]
+    force: bool,
 }
 
 fn permission_sets() -> impl TypedValueParser<Value = PermissionSet> {
@@ -63,6 +67,25 @@ fn permission_sets() -> impl TypedValueParser<Value = PermissionSet> {
 }
 
 impl GrantFlags {
+    /// Refuses a role that can have no group of apps, unless the `current` grant already has it.
+    pub(super) fn check_roles(&self, current: Option<&Grant>) -> Result<(), Failure> {
+        let is_new = |role: &&String| current.is_none_or(|grant| !grant.roles().contains(role));
+        for role in self.roles.iter().flatten().filter(is_new) {
+            if let Err(error) = role.parse::<PathId>()
+                && !self.force
+            {
+                let mut hint = "--force accepts the role, for a Mesos framework".to_owned();
+                let valid = role.to_lowercase().replace('_', "-");
+                if valid.parse::<PathId>().is_ok() {
+                    hint = format!("use --role {valid}; {hint}");
+                }
+                let message = format!("the role '{role}' cannot have apps or jobs: {error}");
+                return Err(Failure::new(message).hint(hint));
+            }
+        }
+        Ok(())
+    }
+
     /// Returns the grant that results from applying the flags to a user's `current` grant.
     pub(super) fn apply(self, current: Option<&Grant>) -> Result<Grant, GrantError> {
         let permissions = self.permissions.or(current.map(Grant::permissions));
@@ -183,18 +206,13 @@ async fn check_ci_logins(client: &Client, user: &str, force: bool) -> Result<(),
 async fn put(client: &Client, name: &str, flags: GrantFlags) -> Result<(), Failure> {
     let users = client.users().await?;
     let current = users.iter().find(|user| user.name == name).map(|user| &user.grant);
+    flags.check_roles(current)?;
     let grant = flags.apply(current).map_err(|error| match error {
         GrantError::NoRole => {
             Failure::of(&error).hint("pass --role ROLE, or --permissions admin or viewer")
         }
         _ => Failure::of(&error),
     })?;
-
-    for role in grant.roles() {
-        if let Err(error) = role.parse::<PathId>() {
-            warn(&format!("the role '{role}' cannot have apps or jobs: {error}"));
-        }
-    }
 
     let summary = describe(name, &grant);
     client.put_user(name, grant).await?;
@@ -207,5 +225,28 @@ pub(super) fn describe(name: &str, grant: &Grant) -> String {
     match grant.roles() {
         [] => format!("{name} ({})", grant.permissions()),
         roles => format!("{name} ({} in {})", grant.permissions(), roles.join(", ")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn refuses_new_role_without_apps_and_names_the_valid_spelling() {
+        let flags = |role: &str, force| GrantFlags {
+            permissions: None,
+            roles: Some(vec![role.to_owned()]),
+            unix_users: None,
+            force,
+        };
+
+        let failure = format!("{:?}", flags("My_Blog", false).check_roles(None).unwrap_err());
+        assert!(failure.contains("use --role my-blog;"), "{failure}");
+        flags("blog", false).check_roles(None).unwrap();
+        flags("Blog", true).check_roles(None).unwrap();
+
+        let current = flags("Blog", true).apply(None).unwrap();
+        flags("Blog", false).check_roles(Some(&current)).unwrap();
     }
 }

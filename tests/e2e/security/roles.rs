@@ -286,7 +286,6 @@ fn developer_is_root_only_inside_images() -> Result<()> {
     let roster = format!("{}/cluster/v1/roster", cluster.first.master_address());
     assert!(request(&ann, &roster, Some(&json!({})))?.ends_with("403"));
 
-    let added = cluster.first.mezzo(&["users", "add", "bob", "--role", "Data_Science"])?;
-    assert!(String::from_utf8(added.stderr)?.contains("cannot have apps"));
+    assert_fails(&cluster.first, "users add bob --role Data_Science", "--role data-science");
     Ok(())
 }
