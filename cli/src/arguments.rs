@@ -420,6 +420,13 @@ pub(crate) fn add_tip(mut error: clap::Error, line: &[OsString]) -> clap::Error 
         {
             "to deploy a Compose file, use: mezzo app apply -f compose.yaml --wait".to_owned()
         }
+        ErrorKind::InvalidSubcommand
+            if usage.contains("mezzo secret ")
+                && ["create", "add", "put"]
+                    .contains(&context(ContextKind::InvalidSubcommand).as_str()) =>
+        {
+            "to store a secret, use: mezzo secret set NAME < FILE".to_owned()
+        }
         ErrorKind::InvalidSubcommand if usage.contains("mezzo log ") => {
             let task = shell_quoted(&context(ContextKind::InvalidSubcommand));
             format!("to print a task's output, use: mezzo logs {task}")
@@ -543,6 +550,7 @@ mod tests {
             (&["run", "echo", "$HOME", "it's", ""], r"mezzo run -- echo '$HOME' 'it'\''s' ''"),
             (&["log", "web2"], "mezzo logs web2"),
             (&["secret", "set", "key", "value"], "mezzo secret set NAME < FILE"),
+            (&["secret", "create", "key"], "mezzo secret set NAME < FILE"),
             (&["notify", "add", "chat", "https://chat"], "mezzo notify add NAME < FILE"),
             (&["app", "create", "web", "sleep"], "mezzo app create NAME [OPTIONS] -- COMMAND"),
             (&["app", "apply", "compose.yaml"], "mezzo app apply -f FILE"),

@@ -128,10 +128,15 @@ pub(crate) async fn secret(global: &Global, arguments: SecretArguments) -> Resul
             if deploy {
                 let flags =
                     DeployFlags { wait, force, dry_run: false, values: ValueFlags::default() };
-                secrets.set_and_deploy(&name, value, &flags).await
-            } else {
-                secrets.set(&name, value).await
+                return secrets.set_and_deploy(&name, value, &flags).await;
             }
+            if secrets.set(&name, value).await? {
+                note(&format!(
+                    "an app gets it with `--secret VARIABLE={name}`, and a Compose file with \
+                     `secrets: {{{name}: {{external: true}}}}`"
+                ));
+            }
+            Ok(())
         }
         SecretCommand::Deploy { name, deploy } => {
             open().await?.deploy(&name_without_version(&name)?, &deploy).await
@@ -177,7 +182,7 @@ async fn log_in(secrets: &RoleSecrets<'_>, host: &str, username: &str) -> Result
 
     let config = DockerConfig { auths: BTreeMap::from([(host, Login { username, password })]) };
     let value = serde_json::to_vec(&config).map_err(|error| Failure::of(&error))?;
-    secrets.set(&SecretName::of_registry_login(host).name, value).await
+    secrets.set(&SecretName::of_registry_login(host).name, value).await.map(drop)
 }
 
 async fn reset_key(global: &Global, force: bool) -> Result<(), Failure> {

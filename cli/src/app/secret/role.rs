@@ -72,8 +72,9 @@ impl<'a> RoleSecrets<'a> {
         Ok(RoleSecrets { global, scheduler, master, role })
     }
 
-    /// Stores a value, and names the apps that do not have it yet.
-    pub(super) async fn set(&self, name: &str, value: Vec<u8>) -> Result<(), Failure> {
+    /// Stores a value, and names the apps that do not have it yet. Returns whether the secret is
+    /// new.
+    pub(super) async fn set(&self, name: &str, value: Vec<u8>) -> Result<bool, Failure> {
         let stored = self.store(name, value).await?;
         self.print(&stored.to_string(), &[&stored])?;
 
@@ -93,7 +94,7 @@ impl<'a> RoleSecrets<'a> {
                 warn(&format!("apps may still use an older value: {}", failure.without_hint()));
             }
         }
-        Ok(())
+        Ok(stored.changed && stored.version == 1)
     }
 
     pub(super) async fn set_and_deploy(
