@@ -13,7 +13,7 @@ use super::client;
 use super::users::{GrantColumns, GrantFlags, describe};
 use crate::app::now;
 use crate::arguments::Global;
-use crate::arguments::values::positive_duration;
+use crate::arguments::values::lifetime;
 use crate::client::context::LOGIN_VARIABLE;
 use crate::output::failure::{Failure, note, warn};
 use crate::output::quantity::age;
@@ -46,7 +46,7 @@ pub(crate) struct CreateArguments {
     #[command(flatten)]
     grant: GrantFlags,
     /// Time after which the login expires; at most 365d.
-    #[arg(long, value_name = "TIME", default_value = "90d", value_parser = positive_duration)]
+    #[arg(long, value_name = "TIME", default_value = "90d", value_parser = lifetime)]
     ttl: Duration,
     /// Write ca.pem, cert.pem and key.pem to this directory instead of printing a secret, for a
     /// program such as Prometheus. The certificate lasts as long as the login.

@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use super::{client, now};
 use crate::arguments::Global;
-use crate::arguments::values::positive_duration;
+use crate::arguments::values::lifetime;
 use crate::output::failure::{Failure, note};
 use crate::output::quantity::age;
 use crate::output::{self, Format, Row, print_text};
@@ -51,7 +51,7 @@ pub(crate) enum MachineKind {
 #[derive(Debug, clap::Args)]
 pub(crate) struct Expiry {
     /// Time after which a new token expires.
-    #[arg(long, value_name = "TIME", default_value = "24h", value_parser = positive_duration)]
+    #[arg(long, value_name = "TIME", default_value = "24h", value_parser = lifetime)]
     pub(super) ttl: Duration,
 }
 
