@@ -11,7 +11,7 @@ use super::client::{Client, RequestError};
 use super::progress;
 use super::tasks::{SEPARATOR, instance_of};
 use crate::client::find::last_status_time;
-use crate::output::failure::{Failure, note};
+use crate::output::failure::{Failure, note, warn};
 use crate::output::task_names::TaskNames;
 use crate::task::logs::{self, Arrivals, Connections, Family, LogOptions};
 use crate::task::lookup::container_name;
@@ -99,6 +99,24 @@ pub(super) async fn print(
         return Err(error.into());
     }
 
+    let is_filtered = wants_all || choice.container.is_some();
+    if choice.failed
+        && known.iter().all(|task| connections.is_output_gone(task))
+        && !(known.is_empty() && is_filtered)
+    {
+        warn(&match &known[..] {
+            [] => format!("the output of task {prefix} is gone: no agent that answers has it"),
+            tasks => connections.describe_gone(tasks),
+        });
+        let earlier = earlier_failure(&connections, family, choice, options).await?;
+        let earlier = earlier.ok_or_else(|| {
+            Failure::new(format!("no other failed task of {id} has left output"))
+                .hint(format!("`mezzo app logs {id} --all` prints the output that still exists"))
+        })?;
+        note("showing an earlier failure");
+        return logs::print(&connections, vec![earlier], None, &statuses, options).await;
+    }
+
     let tasks = if wants_all || choice.failed {
         known.clone()
     } else {
@@ -124,6 +142,29 @@ pub(super) async fn print(
             .hint(format!("`mezzo app explain {name}` says why no task starts")));
     }
     logs::print(&connections, tasks, arrivals, &statuses, options).await
+}
+
+/// Returns the latest failed task that still has output, of the same app as the task that `failed`
+/// selects.
+async fn earlier_failure(
+    connections: &Connections,
+    failed: Family<'_>,
+    choice: &TaskChoice,
+    options: &LogOptions,
+) -> Result<Option<Task>, Failure> {
+    let Some((app, _)) = instance_of(&failed.prefix) else { return Ok(None) };
+    let accepts = |task: &Task| {
+        let was_unhealthy = task.statuses.last().is_some_and(|last| last.healthy == Some(false));
+        (task.state() == TaskState::TaskFailed || (is_terminal(task.state()) && was_unhealthy))
+            && choice.container.as_ref().is_none_or(|name| name == container_name(&task.name))
+            && !connections.is_output_gone(task)
+    };
+    let prefix = format!("{app}{SEPARATOR}");
+    let family = Family { framework: failed.framework, prefix, accepts: &accepts };
+
+    let listed = family.among(&connections.master.tasks().await?);
+    let tasks = family.history(connections, &listed, options).await;
+    Ok(tasks.into_iter().max_by(|a, b| last_status_time(a).total_cmp(&last_status_time(b))))
 }
 
 /// Returns the active and ended tasks of an app that the master knows.

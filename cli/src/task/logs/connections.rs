@@ -4,9 +4,9 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use mezzo_sdk::v1::AgentId;
 use mezzo_sdk::v1::master::response::GetAgents;
-use mezzo_sdk::{Agent, Master, OperatorError};
+use mezzo_sdk::v1::{AgentId, Task};
+use mezzo_sdk::{Agent, Master, OperatorError, is_terminal};
 use tokio::time::timeout;
 
 use crate::client::find;
@@ -52,6 +52,23 @@ impl Connections {
     /// Returns all agents, including those that the master has lost.
     pub(super) fn agent_ids(&self) -> Vec<&AgentId> {
         find::known_agents(&self.agents).filter_map(|info| info.id.as_ref()).collect()
+    }
+
+    /// Returns whether the agent of an ended task has left the cluster, and the output with it.
+    pub(crate) fn is_output_gone(&self, task: &Task) -> bool {
+        is_terminal(task.state())
+            && find::known_agents(&self.agents).all(|info| info.id.as_ref() != Some(&task.agent_id))
+    }
+
+    /// Returns the sentence for `tasks` whose [output is gone](Self::is_output_gone).
+    pub(crate) fn describe_gone(&self, tasks: &[Task]) -> String {
+        let subject = match tasks {
+            [task] => format!("task {}", task.task_id.value),
+            _ => format!("{} ended tasks", tasks.len()),
+        };
+        let hosts = BTreeSet::from_iter(tasks.iter().map(|task| self.host(&task.agent_id)));
+        let hosts = Vec::from_iter(hosts).join(", ");
+        format!("the output of {subject} is gone, because the cluster has removed {hosts}")
     }
 
     pub(super) fn host<'a>(&'a self, id: &'a AgentId) -> &'a str {

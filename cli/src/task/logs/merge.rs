@@ -46,6 +46,15 @@ pub(crate) async fn print(
     }
 
     let has_prefix = tasks.len() > 1 || arrivals.is_some();
+    let gone = Vec::from_iter(tasks.extract_if(.., |task| connections.is_output_gone(task)));
+    if !gone.is_empty() {
+        let message = connections.describe_gone(&gone);
+        if tasks.is_empty() && arrivals.is_none() {
+            return Err(Failure::new(message));
+        }
+        warn(&message);
+    }
+
     let mut logs =
         Vec::from_iter(tasks.into_iter().map(|it| TaskLog::new(it, options, has_prefix)));
     if options.other_file().is_none() {

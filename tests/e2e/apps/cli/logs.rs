@@ -8,7 +8,7 @@ use mezzo_tests_harness::Options;
 
 use super::assert_contains;
 use crate::apps::{Fixture, wait};
-use crate::images::assert_failed;
+use crate::images::{assert_failed, succeeded};
 
 /// Prints each word that the test writes to the pipe `in`. The pause separates the times.
 const ECHO: &str = "mkfifo in; exec 3<>in; while read word <&3; do sleep 0.01; echo $word; done";
@@ -66,4 +66,36 @@ fn merges_and_searches_ended_running_and_later_instances() -> Result<()> {
     assert!(untimed.stdout.starts_with(b"- /web."));
     assert_contains(&String::from_utf8(untimed.stderr)?, "has no times");
     Ok(())
+}
+
+#[test]
+fn removed_agent_leaves_the_output_of_the_other_agents() {
+    let fixture = Fixture::start();
+    let agents = || fixture.cli_json("agents").as_array().cloned().unwrap_or_default();
+    let staying = agents()[0]["agent_id"].as_str().expect("an id").to_owned();
+    fixture.cli("app create web --wait -- exec sleep 1000");
+    let fail = |word: &str| {
+        let update = fixture.try_cli(&format!("app update web --wait -- echo {word}; exit 3"));
+        assert_failed(&update, "rolled back");
+    };
+    fail("first");
+
+    let _second = fixture.add_agent(&[]);
+    let retired = wait("the second agent", || {
+        agents()
+            .iter()
+            .filter_map(|it| it["agent_id"].as_str())
+            .find(|id| *id != staying)
+            .map(String::from)
+    });
+    fixture.cli(&format!("deactivate {staying}"));
+    fail("second");
+    assert_eq!(fixture.cli("app logs web --failed"), "second");
+    fixture.cli(&format!("mark-agent-gone {retired} --force"));
+
+    for line in ["app logs web --failed", "app logs web --all"] {
+        let output = fixture.try_cli(line);
+        assert_eq!(words(&succeeded(&output)).last(), Some(&"first"));
+        assert_contains(&String::from_utf8_lossy(&output.stderr), "is gone");
+    }
 }
