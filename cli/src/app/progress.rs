@@ -12,7 +12,7 @@ use mezzo_apps_model::api::{
     TaskFailure,
 };
 use mezzo_apps_model::project::ReleaseId;
-use mezzo_apps_model::{Job, PathId, Seconds, Timestamp};
+use mezzo_apps_model::{App, Job, PathId, Seconds, Timestamp};
 use mezzo_health::Silence;
 use serde_json::json;
 use tokio::time::{sleep, timeout};
@@ -31,8 +31,8 @@ pub(super) const RECONNECT_TIMEOUT: Duration = Duration::from_secs(60);
 pub(super) const RECONNECT_INTERVAL: Duration = Duration::from_millis(500);
 /// Maximum number of apps that are read one by one. For more, one list of all apps is cheaper.
 const SINGLE_READS_MAX: usize = 8;
-/// Time that an instance has for opening its port, before a line names the port.
-const USUAL_START_TIME: Duration = Duration::from_secs(10);
+/// Time that a running instance has for becoming ready, before a line names the obstacle.
+const USUAL_START_TIME: Duration = Duration::from_secs(5);
 
 /// Follows a deployment, and its rollback, until it ends or needs a decision.
 pub(super) async fn deployment(client: &Client, id: &str) -> Result<(), Failure> {
@@ -371,21 +371,32 @@ fn has_never_begun(status: &AppStatus, run: &Run) -> bool {
     status.app.gang().is_some() && run.attempt == 0
 }
 
-/// Names the routed port that a running instance must open to become ready.
-fn closed_port(status: &AppStatus) -> Option<String> {
-    let port = status.app.ports().nth(status.app.awaited_port()?)?.container_port;
-    let is_closed = status.instances.iter().any(|instance| {
+/// Returns whether a new instance runs, but has yet to pass its checks.
+fn awaits_checks(status: &AppStatus) -> bool {
+    status.instances.iter().any(|instance| {
         instance.state == InstanceState::Starting
             && instance.started_at.is_some()
             && !instance.outdated
-    });
-
-    is_closed.then(|| {
-        format!(
-            "waiting for the program to listen on 0.0.0.0:{port}; if the port or the address is \
-             wrong, correct it, and deploy again with --force"
-        )
     })
+}
+
+/// Describes the condition that a running instance must meet to become ready.
+fn describe_checks(app: &App) -> String {
+    let Some(port) = app.only_checked_port() else {
+        return "the program runs; waiting for its checks to pass".to_owned();
+    };
+
+    let image = app.mezzo.image_volumes.iter().flat_map(|settings| &settings.declared);
+    let exposed = Vec::from_iter(image.flat_map(|image| &image.ports).map(u16::to_string));
+    let clue = if exposed.is_empty() || exposed.contains(&port) {
+        String::new()
+    } else {
+        format!(" (its image exposes {})", exposed.join(", "))
+    };
+    format!(
+        "waiting for the program to listen on 0.0.0.0:{port}{clue}; if the port or the address is \
+         wrong, correct it, and deploy again with --force"
+    )
 }
 
 fn describe_failure(failure: &TaskFailure) -> String {
@@ -406,19 +417,36 @@ pub(super) struct Lines {
     /// The start of the latest reported silence of each host. The text of a silence changes every
     /// second.
     silent_since: BTreeMap<String, Timestamp>,
+    /// The time since which each app [awaits its checks](awaits_checks).
+    unchecked_since: BTreeMap<PathId, Instant>,
 }
 
 impl Lines {
     pub(super) fn new() -> Lines {
-        Lines { start: Instant::now(), printed: BTreeMap::new(), silent_since: BTreeMap::new() }
+        Lines {
+            start: Instant::now(),
+            printed: BTreeMap::new(),
+            silent_since: BTreeMap::new(),
+            unchecked_since: BTreeMap::new(),
+        }
     }
 
     fn report(&mut self, status: &AppStatus, since: Timestamp, progress: String) {
         let failure = status.last_failure.as_ref().filter(|failure| failure.time >= since);
-        let is_slow = self.start.elapsed() >= USUAL_START_TIME;
-        let closed_port = if is_slow { closed_port(status) } else { None };
-        let waiting = status.waiting.as_ref().or(closed_port.as_ref());
+        let overdue_checks = self.overdue_checks(status);
+        let waiting = status.waiting.as_ref().or(overdue_checks.as_ref());
         self.print_news(status, failure.map(describe_failure), progress, waiting);
+    }
+
+    /// Describes the checks of a slow instance. The download of its image does not count.
+    fn overdue_checks(&mut self, status: &AppStatus) -> Option<String> {
+        if !awaits_checks(status) {
+            self.unchecked_since.remove(&status.app.id);
+            return None;
+        }
+
+        let since = self.unchecked_since.entry(status.app.id.clone()).or_insert_with(Instant::now);
+        (since.elapsed() >= USUAL_START_TIME).then(|| describe_checks(&status.app))
     }
 
     /// Like [`report`](Self::report), but leaves out the facts about the runs ahead in the queue.

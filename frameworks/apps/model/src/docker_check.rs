@@ -115,4 +115,21 @@ impl App {
             && self.readiness_checks.is_empty();
         if lacks_check { Some(self.host_route()?.port_index) } else { None }
     }
+
+    /// Names the port that is certainly closed while a running instance is not ready, because
+    /// nothing else is checked. A port that the scheduler chooses has a name such as `$PORT0`.
+    pub fn only_checked_port(&self) -> Option<String> {
+        let index = match (&self.health_checks[..], &self.readiness_checks[..]) {
+            ([check], []) if check.protocol == HealthProtocol::MesosTcp => match check.port {
+                Some(number) => return Some(number.to_string()),
+                None => check.port_index.unwrap_or(0),
+            },
+            _ => self.awaited_port()?,
+        };
+
+        Some(match self.ports().nth(index)?.container_port {
+            0 => format!("$PORT{index}"),
+            number => number.to_string(),
+        })
+    }
 }

@@ -109,6 +109,22 @@ fn route_gets_a_certificate_and_loses_no_request_in_an_update() -> Result<()> {
 }
 
 #[test]
+fn wait_names_the_wrong_port_of_an_app() -> Result<()> {
+    Checkout::with(WITH_PORTS, |shop| {
+        let image = shop.registry.push_busybox("server", "mkdir srv", &[])?;
+        let output = shop.laptop.mezzo(&words(&format!(
+            "app create web --image {image} -p 8080 --route web.test --progress-deadline 20s \
+             --wait -- httpd -f -h /srv"
+        )))?;
+
+        let printed = String::from_utf8(output.stderr)?;
+        assert_contains(&printed, "waiting for the program to listen on 0.0.0.0:8080");
+        assert_contains(&printed, "accepts no connections on its port 8080");
+        Ok(())
+    })
+}
+
+#[test]
 fn allowed_ports_go_to_the_first_project_and_work_independently() -> Result<()> {
     Checkout::with(WITH_PORTS, |shop| {
         let admin = &shop.cluster.first;

@@ -516,12 +516,12 @@ impl Workload {
         Some(format!("last failure on {}: {}", failure.machine(), failure.message))
     }
 
-    /// Describes the first instance that runs, but does not listen on the port of its route.
+    /// Describes the first instance that runs, but does not listen on its checked port.
     fn closed_port_phrase(&self) -> Option<String> {
         let Instance { app, index, .. } =
             self.current().find(|instance| instance.shown_phase() == Phase::NotReady)?;
-        let port = app.ports().nth(app.awaited_port()?)?.container_port;
-        Some(format!("instance {index} accepts no connections on its routed port {port}"))
+        let port = app.only_checked_port()?;
+        Some(format!("instance {index} accepts no connections on its port {port}"))
     }
 
     fn checks_phrase(&self) -> Option<String> {

@@ -173,7 +173,7 @@ fn routed_port_must_open_if_nothing_else_is_checked() {
     let mut app = routed("v1");
     app["mezzo"]["healthcheck"] = json!({});
     let mut world = after(&[&[app]]);
-    assert!(world.explain("/shop/web").contains("accepts no connections on its routed port"));
+    assert!(world.explain("/shop/web").contains("accepts no connections on its port"));
 
     let task = world.ids("/shop/web").remove(0);
     world.cluster.tasks.get_mut(&task).unwrap().status.ready = Some(true);
