@@ -75,6 +75,14 @@ impl Backend {
         self.health.borrow().path_failure(now)
     }
 
+    pub(crate) fn has_accepted(&self) -> bool {
+        self.health.borrow().has_accepted
+    }
+
+    pub(crate) fn is_stuck(&self, now: Instant) -> bool {
+        self.health.borrow().is_stuck(now)
+    }
+
     /// Changes the health, and starts probing if the new health calls for that.
     pub(crate) fn update(self: &Arc<Self>, change: impl FnOnce(&mut Health)) {
         let mut needs_monitor = false;

@@ -2,7 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 
 use http::uri::Authority;
 use parking_lot::RwLock;
@@ -18,6 +18,8 @@ pub(crate) struct Balancer {
     /// count therefore includes every request that can still reach it.
     backends: RwLock<Vec<Arc<Backend>>>,
     turn: AtomicUsize,
+    /// True if a backend had accepted a connection before the latest change of the backends.
+    had_served: AtomicBool,
 }
 
 /// Counts as one request of a backend until it is dropped.
@@ -36,12 +38,26 @@ impl Balancer {
         self.backends.read().is_empty()
     }
 
+    /// Returns whether any current or former backend has accepted a connection.
+    pub(crate) fn has_served(&self) -> bool {
+        self.had_served.load(Relaxed)
+            || self.backends.read().iter().any(|backend| backend.has_accepted())
+    }
+
+    /// Returns whether backends exist, and all of them should have begun to listen long ago.
+    pub(crate) fn is_stuck(&self, now: Instant) -> bool {
+        let backends = self.backends.read();
+        !backends.is_empty() && backends.iter().all(|backend| backend.is_stuck(now))
+    }
+
     /// Replaces the backends, and calls `create` for each new address.
     pub(crate) fn replace(
         &self,
         addresses: Vec<Authority>,
         mut create: impl FnMut(Authority) -> Arc<Backend>,
     ) {
+        self.had_served.store(self.has_served(), Relaxed);
+
         let mut former: HashMap<_, _> = self
             .backends()
             .into_iter()

@@ -2,7 +2,7 @@
 
 use tokio::time::Instant;
 
-use crate::limits::{BROKEN_PATH_DELAY, FAILURE_PAUSE};
+use crate::limits::{BACKEND_START_MAX, BROKEN_PATH_DELAY, FAILURE_PAUSE};
 
 /// The outcome of the latest connect or probe.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -55,6 +55,8 @@ pub(crate) struct Health {
     failed_at: Option<Instant>,
     /// The time of the first failed probe since the backend last accepted a connection.
     down_since: Option<Instant>,
+    /// True once a connect or a probe has succeeded.
+    pub(crate) has_accepted: bool,
     /// True if the masters are out of touch with the backend's agent.
     pub(crate) is_unconfirmed: bool,
     is_suspect: bool,
@@ -107,6 +109,11 @@ impl Health {
         (is_lasting && !self.is_unconfirmed && !self.is_suspect).then_some(self.contact)
     }
 
+    /// Returns whether the backend has been down for longer than a start takes.
+    pub(crate) fn is_stuck(&self, now: Instant) -> bool {
+        self.down_since.is_some_and(|since| now >= since + BACKEND_START_MAX)
+    }
+
     pub(crate) fn needs_probe(&self) -> bool {
         let is_in_question =
             self.contact != Contact::Accepted || self.may_end_unnoticed() || self.needs_watch();
@@ -120,6 +127,7 @@ impl Health {
         }
         if contact == Contact::Accepted {
             self.down_since = None;
+            self.has_accepted = true;
         }
         self.is_dropped |= contact == Contact::Refused && self.may_end_unnoticed();
     }
@@ -174,6 +182,18 @@ mod tests {
             health.record(Contact::Accepted);
             assert_eq!((health.rank(later), health.needs_probe()), (Some(Rank::Up), false));
         }
+    }
+
+    #[test]
+    fn backend_is_stuck_from_the_end_of_its_start_until_it_accepts() {
+        let mut health = Health::default();
+        let start = Instant::now();
+        let later = start + BACKEND_START_MAX;
+        health.record_probe(Contact::Refused, start);
+        assert_eq!((health.is_stuck(start), health.is_stuck(later)), (false, true));
+
+        health.record(Contact::Accepted);
+        assert!(!health.is_stuck(later));
     }
 
     #[test]

@@ -3,6 +3,7 @@
 
 use std::collections::HashSet;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::Duration;
 
 use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, timeout, timeout_at};
@@ -11,12 +12,13 @@ use crate::balancer::{Balancer, Lease};
 use crate::dial::dial;
 use crate::error::ProxyError;
 use crate::limits::{
-    FOREVER, HELD_CONNECT_PATIENCE, HOLD_MAX, LISTEN_PAUSE_MAX, LISTEN_PAUSE_MIN, RESTART_HOLD_MAX,
+    DOUBTFUL_HOLD_MAX, FOREVER, HELD_CONNECT_PATIENCE, HOLD_MAX, LISTEN_PAUSE_MAX,
+    LISTEN_PAUSE_MIN, RESTART_HOLD_MAX,
 };
 use crate::router::Shared;
 use crate::socket::Socket;
 use crate::table::Entry;
-use crate::{OnDemand, Route};
+use crate::{OnDemand, Route, RouteKey};
 
 /// The reason why a route holds requests.
 #[derive(Clone, Debug)]
@@ -65,7 +67,7 @@ pub(crate) async fn hold(
     }
 
     let limits = &shared.config.limits;
-    let limit_max = if is_on_demand { HOLD_MAX } else { RESTART_HOLD_MAX };
+    let limit_max = if is_on_demand { HOLD_MAX } else { restart_limit(route) };
     let limit = route.options.read().timeout.unwrap_or(limits.response).min(limit_max);
     if let Ok(result) = timeout_at(arrived_at + limit, queue.connect(&route.balancer)).await {
         return result;
@@ -82,6 +84,16 @@ pub(crate) async fn hold(
         }
     };
     Err(ProxyError::NotStarted(reason))
+}
+
+fn restart_limit(route: &Entry) -> Duration {
+    // The backends of a TCP route get no probe, so they may have listened unnoticed.
+    let has_worked = route.balancer.has_served() || matches!(route.key, RouteKey::Tcp { .. });
+    if has_worked && !route.balancer.is_stuck(Instant::now()) {
+        RESTART_HOLD_MAX
+    } else {
+        DOUBTFUL_HOLD_MAX
+    }
 }
 
 impl Queue {

@@ -36,6 +36,13 @@ pub(crate) const HOLD_MAX: Duration = Duration::from_secs(300);
 /// start of a typical server.
 pub(crate) const RESTART_HOLD_MAX: Duration = Duration::from_secs(30);
 
+/// Replaces [`RESTART_HOLD_MAX`] if no restart explains the wait. The route may lead to a wrong
+/// port, and its client should get an answer before it gives up.
+pub(crate) const DOUBTFUL_HOLD_MAX: Duration = Duration::from_secs(3);
+
+/// Time after which a backend that still accepts no connections no longer counts as starting.
+pub(crate) const BACKEND_START_MAX: Duration = Duration::from_secs(60);
+
 /// Time after which a held request first repeats its connect; it doubles each time. A server whose
 /// accept queue is full drops the SYN, which the kernel would repeat only after 1 s.
 pub(crate) const HELD_CONNECT_PATIENCE: Duration = Duration::from_millis(20);

@@ -62,6 +62,33 @@ async fn holds_requests_and_connections_through_a_restart() {
 }
 
 #[tokio::test]
+async fn holds_requests_for_long_only_on_a_route_that_has_worked() {
+    let (router, address) = start(Limits::default());
+    let restarting = Route { listens_late: true, ..Route::default() };
+    let route_to = |app: &str| {
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+        let backends = vec![socket.local_addr().unwrap().to_string()];
+        router.set(&key(app), &Route { backends, ..restarting.clone() }).unwrap();
+        socket
+    };
+
+    let _predecessor = route_to("web").listen(8).unwrap();
+    eventually(async || router.reaches(&key("web"))).await;
+    router.set(&key("web"), &restarting).unwrap();
+    let mut patient = Wire::open(address, GET).await;
+    assert!(tokio::time::timeout(SHORT, patient.head()).await.is_err());
+
+    let _wrong_port = route_to("new");
+    let mut client = Wire::open(address, &GET.replace("web", "new")).await;
+    assert_eq!(soon(client.status()).await, 503);
+    let text = client.until("\n").await.unwrap();
+    assert_eq!(text, "the app did not start in time: its instances accept no connections\n");
+
+    assert!(tokio::time::timeout(SHORT, patient.head()).await.is_err());
+}
+
+#[tokio::test]
 async fn probes_new_backend_until_it_listens() {
     let (router, _) = start(Limits::default());
     let socket = TcpSocket::new_v4().unwrap();
