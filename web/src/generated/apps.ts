@@ -831,6 +831,7 @@ export type RouteStatus = {
   apps: Array<PathId>;
   published: boolean;
   backends: Array<string>;
+  ready: number;
   sleeping: boolean;
   certificate: CertificateStatus | null;
   switching: boolean;

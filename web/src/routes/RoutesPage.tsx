@@ -33,7 +33,7 @@ const ROUTE_COLUMNS: Column<Row>[] = [
     width: 130,
     align: "right",
     from: "medium",
-    cell: ({ published, backends }) => published && backends.length,
+    cell: ({ published, ready }) => published && ready,
   },
 ];
 

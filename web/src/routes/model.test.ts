@@ -7,6 +7,7 @@ const ROUTE: RouteStatus = {
   apps: ["/shop/web"],
   published: true,
   backends: ["10.0.0.1:31000"],
+  ready: 1,
   sleeping: false,
   certificate: null,
   switching: false,
@@ -31,6 +32,7 @@ const label = (route: Partial<RouteStatus>, router: Partial<RouterStatus> = {}) 
 test("a route serves only with an instance, a router and no problem", () => {
   expect(label({})).toBe("Serving");
   expect(label({ backends: [] })).toBe("No instance");
+  expect(label({ ready: 0 })).toBe("Not ready");
   expect(label({ backends: [], sleeping: true })).toBe("Sleeping");
   expect(label({ sleeping: true }, { connected: false })).toBe("No router");
   expect(label({ published: false })).toBe("Not published");

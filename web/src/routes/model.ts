@@ -31,6 +31,8 @@ export function routeState(route: RouteStatus, routers: RouterStatus[]): Status 
   if (route.unreached || broken.some(({ failsClients }) => failsClients)) {
     return { tone: "bad", label: "Unreachable" };
   }
+  // The routers try unready instances as their last resort.
+  if (route.ready === 0) return { tone: "warning", label: "Not ready" };
   if (route.certificate?.state === "pending") return { tone: "busy", label: "Pending" };
   if (route.problems.length > 0 || broken.length > 0) return { tone: "warning", label: "Warning" };
   return { tone: "good", label: "Serving" };
@@ -52,7 +54,7 @@ export function problemsOf({ routes, routers }: RouteOverview): Problem[] {
   const ofRoutes = routes.flatMap((route) => {
     const { tone, label } = routeState(route, routers);
     const texts = [...route.problems];
-    if (label === "No instance") {
+    if (label === "No instance" || label === "Not ready") {
       texts.push(`no instance is ready; run \`mezzo app explain ${route.apps[0]}\``);
     }
     return texts.map((text): Problem => ({ tone, subject: route.url, text }));

@@ -154,6 +154,7 @@ impl RouteView<'_> {
             for rule in endpoints::rules(&self.state.core, id) {
                 if let Some(status) = published.get_mut(&rule.key) {
                     status.backends.extend(rule.backends);
+                    status.ready += self.state.core.ready_count(id);
                     status.sleeping = status.apps.iter().all(|id| self.state.core.is_sleeping(id));
                     status.traffic =
                         self.state.node.routers.read(|fleet| fleet.counters.of(&rule.key));
@@ -214,6 +215,7 @@ impl RouteView<'_> {
             apps: Vec::new(),
             published: true,
             backends: Vec::new(),
+            ready: 0,
             sleeping: false,
             traffic: Traffic::default(),
             certificate,

@@ -27,6 +27,10 @@ pub struct RouteStatus {
     /// False if the scheduler does not give the route to the routers.
     pub published: bool,
     pub backends: Vec<String>,
+    /// Number of ready instances. `backends` may also have suspect instances, and the instances of
+    /// a Compose service that fail their checks.
+    #[serde(default)]
+    pub ready: usize,
     /// True if all apps of the route sleep.
     #[serde(default)]
     pub sleeping: bool,
