@@ -110,13 +110,13 @@ impl BrokenPath {
     /// Returns the next step for an operator.
     pub fn remedy(&self) -> String {
         let Self { app, host, .. } = self;
-        let firewall = format!(
-            "allow TCP from the routers to the task ports of {host} (31000-32000 by default)"
-        );
         if self.refused {
-            format!("make {app} listen on its port at all addresses, or {firewall}")
+            format!("make {app} listen on its port at all addresses, or correct that port")
         } else {
-            format!("{firewall}; if they are open, {app} is too busy to accept connections")
+            format!(
+                "allow TCP from the routers to the task ports of {host} (31000-32000 by default); \
+                 if they are open, {app} is too busy to accept connections"
+            )
         }
     }
 }

@@ -1,9 +1,10 @@
 //! The URLs of routes, and the reasons why they may not work.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
 use mezzo_apps_certificates::Obstacle;
+use mezzo_apps_core::Scheduler;
 use mezzo_apps_model::api::AppRoute;
 use mezzo_apps_model::certificates::{CertificateState, CertificateStatus};
 use mezzo_apps_model::routing::{RouteStatus, RouterStatus};
@@ -78,7 +79,8 @@ impl RouteView<'_> {
             }
 
             let overloads = if connected { overloads } else { Vec::new() };
-            let broken_paths = if connected { broken_paths } else { Vec::new() };
+            let broken_paths =
+                if connected { without_unready(&state.core, broken_paths) } else { Vec::new() };
             routers.push(RouterStatus {
                 router,
                 connected,
@@ -333,6 +335,20 @@ impl RouteView<'_> {
 
         problems
     }
+}
+
+/// Leaves out the instances that have not passed their own checks. The routers try them as the last
+/// resort, but neither a router nor the network is to blame for them.
+fn without_unready(core: &Scheduler, mut paths: Vec<BrokenPath>) -> Vec<BrokenPath> {
+    paths.retain_mut(|path| {
+        let Ok(id) = path.app.to_string().parse::<PathId>() else { return true };
+        let unready = core.backends(&id).filter(|instance| !instance.is_ready());
+        let unready = BTreeSet::from_iter(unready.flat_map(endpoints::addresses).flatten());
+
+        path.ports.retain(|port| !unready.contains(&format!("{}:{port}", path.host)));
+        !path.ports.is_empty()
+    });
+    paths
 }
 
 /// Returns a broken path to one of the `backends`, if the clients of each connected router fail on

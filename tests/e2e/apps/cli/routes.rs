@@ -84,7 +84,7 @@ fn app_is_degraded_while_no_router_reaches_its_route() {
     let explanation = fixture.cli("app explain web");
     assert!(explanation.contains("; make /web listen on its port"), "{explanation}");
     let report = String::from_utf8(fixture.try_cli("status").stdout).unwrap();
-    assert!(report.contains("1 degraded (/web)"), "{report}");
+    assert!(report.contains("1 degraded (/web)") && !report.contains("allow TCP"), "{report}");
 
     std::fs::write(gate, "").unwrap();
     wait_for_state("running");

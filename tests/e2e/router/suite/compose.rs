@@ -2,6 +2,7 @@
 
 use anyhow::{Result, ensure};
 use mezzo_tests_harness::{Machine, Reply, Visitors, http_request, retry};
+use serde_json::Value;
 
 use crate::compose::checkout::Checkout;
 use crate::enrollment::assert_contains;
@@ -34,6 +35,16 @@ services:
     <<: *base
     command: httpd -f -h /srv
     ports: ["20000:9229", "20001:80"]
+"#;
+
+/// The server listens on port 80.
+const WITH_WRONG_PORT: &str = r#"
+services:
+  web:
+    <<: *base
+    command: httpd -f -h /srv
+    expose: [8080]
+    x-mezzo: {routes: [web.test], progressDeadline: 20}
 "#;
 
 const WITH_PROXY: &str = r#"
@@ -120,6 +131,26 @@ fn wait_names_the_wrong_port_of_an_app() -> Result<()> {
         let printed = String::from_utf8(output.stderr)?;
         assert_contains(&printed, "waiting for the program to listen on 0.0.0.0:8080");
         assert_contains(&printed, "accepts no connections on its port 8080");
+        Ok(())
+    })
+}
+
+#[test]
+fn service_with_a_wrong_port_is_not_ready_and_no_fault_of_the_routers() -> Result<()> {
+    Checkout::with(WITH_WRONG_PORT, |shop| {
+        let error = shop.apply(&[]).unwrap_err().to_string();
+        assert_contains(&error, "waiting for the program to listen on 0.0.0.0:8080");
+
+        let reply = get(&shop.laptop, &shop.cluster.first.router_address(), "web.test")?;
+        assert_eq!(reply.status, 503);
+        assert_contains(&reply.body, "its instances accept no connections");
+
+        let overview: Value = serde_json::from_str(&shop.laptop.run(&words("routes -o json"))?)?;
+        let route = &overview["routes"][0];
+        assert!(route["backends"][0].is_string() && route["ready"] == 0, "{route}");
+
+        let report = String::from_utf8(shop.cluster.first.mezzo(&["status"])?.stdout)?;
+        assert!(report.contains("/shop/web") && !report.contains("cannot connect"), "{report}");
         Ok(())
     })
 }
