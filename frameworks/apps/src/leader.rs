@@ -294,7 +294,7 @@ impl Apps {
     fn update_recovery(&mut self, state: &mut State) {
         let hosts = std::mem::take(&mut self.new_hosts);
 
-        if state.core.is_recovering(state.now()) {
+        if state.has_unverified_backends() {
             if !hosts.is_empty() {
                 state.verified_hosts.extend(hosts.iter().cloned());
                 state.subscribers.send_recovery(&Update::Verified { hosts });

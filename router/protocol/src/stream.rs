@@ -35,8 +35,8 @@ pub enum Update {
     /// Asks a router to send a [`Report`](crate::Report) as soon as it has applied the updates so
     /// far.
     Checkpoint(Checkpoint),
-    /// The masters were restored from a backup. The current backends stay until `Verified` names
-    /// their hosts.
+    /// The leader's records may lack tasks, as after a restore of the masters. The current backends
+    /// stay until `Verified` names their hosts.
     Recovering,
     /// The updates so far include all tasks on these hosts.
     Verified {

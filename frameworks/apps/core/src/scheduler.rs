@@ -551,6 +551,7 @@ impl Scheduler {
         let has_holds = !self.cx.engine.holds.is_empty();
         self.cx.needs_inventory = has_holds
             || self.is_recovering(self.cx.now)
+            || self.may_have_unseen_strays()
             || self.cx.last_restore.lacks_agents()
             || self.cx.census.has_strays()
             || self.cx.volumes.needs_inventory();

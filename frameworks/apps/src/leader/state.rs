@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use mezzo_apps_certificates::Certificates;
 use mezzo_apps_core::{Config, ImageCall, Input, Pull, RestoreError, Scheduler};
@@ -34,6 +35,10 @@ use crate::service_scheduler::waiting_tasks;
 use crate::tls::Driver;
 use crate::view::Notification;
 
+/// Maximum time for which the routers keep their backends while a new leader looks for strays. The
+/// masters wait as long for their agents.
+const STRAY_SEARCH_MAX: Duration = Duration::from_secs(600);
+
 pub(crate) struct State {
     pub(crate) node: Arc<Node>,
     pub(crate) core: Scheduler,
@@ -56,9 +61,10 @@ pub(crate) struct State {
     pub(crate) subscribers: Subscribers,
     /// True if routers must confirm the updates since the last checkpoint.
     pub(crate) needs_checkpoint: bool,
-    /// True from a restore of the masters until the subscribers have been told that the recovery
-    /// has ended.
+    /// True if the term began with [unverified backends](Self::has_unverified_backends), until the
+    /// subscribers have been told that the recovery has ended.
     pub(crate) is_recovering: bool,
+    elected_at: Instant,
     /// The agents whose tasks the core has seen since a restore of the masters.
     pub(crate) verified_hosts: BTreeSet<String>,
     /// The states that the routers were last given, for the apps that may sleep.
@@ -120,7 +126,7 @@ impl State {
         for error in core.unreadable_records() {
             tracing::error!(error = %chain(error), "the app scheduler continues without a record");
         }
-        let is_recovering = core.is_recovering(clock.now());
+        let is_recovering = core.is_recovering(clock.now()) || core.may_have_unseen_strays();
         let notifier = Notifier::restore(clock.now(), &targets, core.journal());
 
         let term = uuid::Uuid::new_v4().as_u64_pair().0;
@@ -131,6 +137,7 @@ impl State {
         Ok(Self {
             needs_checkpoint: false,
             is_recovering,
+            elected_at: Instant::now(),
             core,
             certificates,
             certificate_driver,
@@ -160,6 +167,13 @@ impl State {
 
     pub(crate) fn now(&self) -> Now {
         self.clock.now()
+    }
+
+    /// Returns whether the routers may have working backends that the core does not know yet.
+    pub(super) fn has_unverified_backends(&self) -> bool {
+        let is_searching =
+            self.core.may_have_unseen_strays() && self.elected_at.elapsed() < STRAY_SEARCH_MAX;
+        self.is_recovering && (is_searching || self.core.is_recovering(self.now()))
     }
 
     pub(super) fn deadline(&self) -> Instant {

@@ -27,6 +27,13 @@ impl Scheduler {
         self.cx.engine.search.recovery(now) != Recovery::Over
     }
 
+    /// Returns whether tasks may run that the records lack, and that this leader has yet to find.
+    /// Strays are not stored, so each leader looks for them again.
+    pub fn may_have_unseen_strays(&self) -> bool {
+        let cx = &self.cx;
+        !cx.has_all_agents && (cx.last_restore.time().is_some() || !cx.engine.holds.is_empty())
+    }
+
     pub fn is_held(&self, app: &PathId) -> bool {
         self.cx.engine.holds.contains(app)
     }

@@ -47,6 +47,25 @@ fn restore_starts_and_kills_nothing_and_unchanged_apps_resume() {
 }
 
 #[test]
+fn later_leader_doubts_its_records_until_it_has_found_the_strays_again() {
+    let mut world = World::running(2, &[app("/old", 1, json!({}))]);
+    let backup = world.records.clone();
+    world.put(&[app("/new", 1, json!({}))]);
+    world.run(5.0);
+    world.fail_over();
+    assert!(!world.scheduler.may_have_unseen_strays());
+
+    world.restore(&backup);
+    world.run(4000.0);
+    world.fail_over();
+    assert!(world.scheduler.may_have_unseen_strays());
+
+    world.run(5.0);
+    assert!(!world.scheduler.may_have_unseen_strays());
+    assert_eq!(world.scheduler.strays(&id("/new")).count(), 1);
+}
+
+#[test]
 fn adoption_replaces_unknown_tasks_in_a_rolling_update() {
     let mut world = World::new(2);
     world.cluster.agents[1].free += "ports:[1-9]".parse::<Resources>().unwrap().allocate(ROLE);
