@@ -39,6 +39,12 @@ pub(crate) fn update_for_routers(core: &Scheduler, id: &PathId) -> Update {
                 rule.protocol = RouteProtocol::Http;
             }
         }
+
+        if core.is_held(id) {
+            let foreign = core.backends(id).filter(|instance| instance.is_foreign);
+            endpoints.strays = stray_addresses(core, id);
+            endpoints.strays.extend(foreign.flat_map(foreign_addresses));
+        }
     }
     update
 }
@@ -50,11 +56,20 @@ fn without_instances(core: &Scheduler, id: &PathId) -> Update {
     if !core.is_held(id) {
         return Update::Removed { id: id.into() };
     }
+    Update::Undefined { id: id.into(), addresses: stray_addresses(core, id) }
+}
+
+/// Also covers the ports that the definition from the backup lacks.
+fn foreign_addresses(instance: &Instance) -> impl Iterator<Item = String> {
+    instance.task.ports.iter().map(|port| host_address(&instance.agent, *port))
+}
+
+fn stray_addresses(core: &Scheduler, id: &PathId) -> BTreeSet<String> {
     let mut addresses = BTreeSet::new();
     for (agent, ports) in core.strays(id) {
         addresses.extend(ports.iter().map(|port| host_address(agent, *port)));
     }
-    Update::Undefined { id: id.into(), addresses }
+    addresses
 }
 
 /// Returns the published routes of an app, and their suspect and unconfirmed backends.

@@ -3,6 +3,7 @@
 mod table;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 
 use mezzo_router::Router;
 use mezzo_router_protocol::{AppId, RouteKey, Rule, Update, WakeState};
@@ -42,6 +43,24 @@ impl AppRoutes {
             rule.backends.retain(|backend| keep(&rule.key, backend));
             !rule.backends.is_empty()
         });
+    }
+
+    /// Adds the rules and backends of `earlier` that these routes lack.
+    fn inherit(&mut self, earlier: &AppRoutes) {
+        if self.role.is_none() {
+            self.role.clone_from(&earlier.role);
+        }
+
+        for old in &earlier.rules {
+            match self.rules.iter_mut().find(|rule| rule.key == old.key) {
+                Some(Rule { backends, .. }) => {
+                    let missing = old.backends.iter().filter(|old| !backends.contains(old));
+                    let missing = Vec::from_iter(missing.cloned());
+                    backends.extend(missing);
+                }
+                None => self.rules.push(old.clone()),
+            }
+        }
     }
 }
 
@@ -91,7 +110,7 @@ impl Routes {
                     wake: app.wake,
                     listens_late: app.listens_late,
                 };
-                self.set(&app.id, routes);
+                self.set_with_strays(&app.id, routes, &app.strays);
             }
             Update::Removed { id } => self.set(id, AppRoutes::default()),
             Update::Synced => self.finish_snapshot(),
@@ -104,17 +123,23 @@ impl Routes {
             Update::Verified { hosts } => self.drop_unverified(|host| hosts.contains(host)),
             Update::Recovered => self.finish_recovery(),
             Update::Undefined { id, addresses } => {
-                let mut app = self.table.apps().get(id).cloned().unwrap_or_default();
-                app.retain_backends(|_, backend| addresses.contains(backend));
-                app.suspects.clear();
-                app.unconfirmed.clear();
-                app.wake = None;
-                app.listens_late = false;
-                self.set(id, app);
+                self.set_with_strays(id, AppRoutes::default(), addresses);
             }
             Update::Checkpoint(_) | Update::Tls { .. } | Update::Unknown => {}
         }
         self.table.version() != version
+    }
+
+    /// Keeps the served routes to the tasks that are newer than the leader's records.
+    fn set_with_strays(&mut self, id: &AppId, mut app: AppRoutes, strays: &BTreeSet<String>) {
+        if !strays.is_empty()
+            && let Some(served) = self.table.apps().get(id)
+        {
+            let mut earlier = served.clone();
+            earlier.retain_backends(|_, backend| is_among(strays, backend));
+            app.inherit(&earlier);
+        }
+        self.set(id, app);
     }
 
     fn set(&mut self, id: &AppId, app: AppRoutes) {
@@ -165,21 +190,22 @@ impl Routes {
     /// Serves the current and the unverified backends of an app.
     fn publish(&mut self, id: &AppId) {
         let mut app = self.current.get(id).cloned().unwrap_or_default();
-        let unverified = self.unverified.as_ref().and_then(|apps| apps.get(id));
-        app.role = app.role.or_else(|| unverified?.role.clone());
-        for old in unverified.into_iter().flat_map(|unverified| &unverified.rules) {
-            match app.rules.iter_mut().find(|rule| rule.key == old.key) {
-                Some(Rule { backends, .. }) => {
-                    let missing = old.backends.iter().filter(|old| !backends.contains(old));
-                    let missing = Vec::from_iter(missing.cloned());
-                    backends.extend(missing);
-                }
-                None => app.rules.push(old.clone()),
-            }
+        if let Some(unverified) = self.unverified.as_ref().and_then(|apps| apps.get(id)) {
+            app.inherit(unverified);
         }
-
         self.table.set(id, app);
     }
+}
+
+/// Returns whether a backend may be one of the `strays`. Backends have IP addresses, but the leader
+/// may know only the host name of a stray's agent. The port must then suffice.
+fn is_among(strays: &BTreeSet<String>, backend: &str) -> bool {
+    let mut named = strays.iter().filter(|stray| host_of(stray).parse::<IpAddr>().is_err());
+    strays.contains(backend) || named.any(|stray| port_of(stray) == port_of(backend))
+}
+
+fn port_of(backend: &str) -> Option<&str> {
+    backend.rsplit_once(':').map(|(_, port)| port)
 }
 
 /// Returns the host of `host:port` or `[address]:port`.
@@ -244,6 +270,32 @@ mod tests {
         assert_eq!(served(&routes), ["d:1", "c:1"]);
         reconnect(&mut routes, &[app("/web", site(), &["d:1"])]);
         assert_eq!(served(&routes), ["d:1"]);
+    }
+
+    #[test]
+    fn keeps_the_routes_that_a_backup_lacks_until_the_app_is_adopted() {
+        let mut routes = start(BTreeMap::new());
+        routes.apply(&app("/web", site(), &["10.0.0.1:1", "10.0.0.2:1"]));
+
+        let adopted = app("/web", RouteKey::Tcp { port: 1 }, &[]);
+        let Update::App(endpoints) = adopted.clone() else { panic!() };
+        let held = Update::App(Endpoints { strays: ["10.0.0.1:1".to_owned()].into(), ..endpoints });
+        reconnect(&mut routes, &[Update::Recovering, held]);
+        routes.apply(&Update::Recovered);
+        assert_eq!(served(&routes), ["10.0.0.1:1"]);
+
+        routes.apply(&adopted);
+        assert!(served(&routes).is_empty());
+    }
+
+    #[test]
+    fn keeps_the_backend_of_a_stray_whose_agent_has_only_a_name() {
+        let mut routes = start(BTreeMap::new());
+        routes.apply(&app("/web", site(), &["10.0.0.1:1", "10.0.0.1:2"]));
+
+        let addresses = ["agent.test:2".to_owned()].into();
+        reconnect(&mut routes, &[Update::Undefined { id: "/web".into(), addresses }]);
+        assert_eq!(served(&routes), ["10.0.0.1:2"]);
     }
 
     #[test]

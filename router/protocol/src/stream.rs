@@ -97,6 +97,10 @@ pub struct Endpoints {
     /// listens. Routers then hold the requests that no backend accepts, for a short time.
     #[serde(default, rename = "listensLate", skip_serializing_if = "std::ops::Not::not")]
     pub listens_late: bool,
+    /// The addresses of a held app's tasks that are newer than its definition. Routers keep the
+    /// routes that they have for these addresses.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub strays: BTreeSet<String>,
     pub instances: Vec<Endpoint>,
 }
 
@@ -140,6 +144,7 @@ impl Endpoints {
             unconfirmed: BTreeSet::new(),
             wake: None,
             listens_late: false,
+            strays: BTreeSet::new(),
             instances: Vec::new(),
         }
     }

@@ -28,7 +28,7 @@ fn restore_keeps_newer_tasks_and_their_routes_until_they_are_adopted() {
     let backup = fixture.scratch_path("backup");
     fixture.cli(&format!("log backup {backup}"));
     fixture.cli("app restart pod");
-    fixture.cli("app update web -e TEXT=two --wait");
+    fixture.cli("app update web -e TEXT=two --route web.localhost --route added.localhost --wait");
     create("new");
     fixture.wait_until_deployed();
     let tasks = fixture.task_ids("/web");
@@ -59,6 +59,8 @@ fn restore_keeps_newer_tasks_and_their_routes_until_they_are_adopted() {
     });
 
     serves_all();
+    let added = || routed(fixture.marathon.router_address(), "added.localhost");
+    assert_eq!(added().as_deref(), Some("two"));
     assert_eq!(fixture.task_ids("/web"), tasks);
     let status = fixture.try_cli("status").stdout;
     assert_contains(&String::from_utf8_lossy(&status), "3 held (/new, /pod, /web)");
@@ -71,6 +73,7 @@ fn restore_keeps_newer_tasks_and_their_routes_until_they_are_adopted() {
 
     fixture.cli("app adopt web --wait");
     assert_eq!(fixture.web_page().unwrap(), "three");
+    assert_eq!(added(), None);
 
     fixture.cli("app adopt pod --wait");
     fixture.cli("app rm new");
