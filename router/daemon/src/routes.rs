@@ -30,6 +30,9 @@ pub(crate) struct AppRoutes {
     /// True if requests should wait for a restart of the app.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     listens_late: bool,
+    /// The routes that the leader does not know, because its records are older.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    inherited: BTreeSet<RouteKey>,
 }
 
 impl AppRoutes {
@@ -58,7 +61,10 @@ impl AppRoutes {
                     let missing = Vec::from_iter(missing.cloned());
                     backends.extend(missing);
                 }
-                None => self.rules.push(old.clone()),
+                None => {
+                    self.rules.push(old.clone());
+                    self.inherited.insert(old.key.clone());
+                }
             }
         }
     }
@@ -109,6 +115,7 @@ impl Routes {
                     unconfirmed: app.unconfirmed.clone(),
                     wake: app.wake,
                     listens_late: app.listens_late,
+                    inherited: BTreeSet::new(),
                 };
                 self.set_with_strays(&app.id, routes, &app.strays);
             }
@@ -296,6 +303,35 @@ mod tests {
         let addresses = ["agent.test:2".to_owned()].into();
         reconnect(&mut routes, &[Update::Undefined { id: "/web".into(), addresses }]);
         assert_eq!(served(&routes), ["10.0.0.1:2"]);
+    }
+
+    #[test]
+    fn gives_no_other_group_a_host_that_the_backup_lacks() {
+        let mut routes = start(BTreeMap::new());
+        routes.apply(&app("/shop/web", site(), &["a:1"]));
+        let addresses = ["a:1".to_owned()].into();
+        reconnect(&mut routes, &[Update::Undefined { id: "/shop/web".into(), addresses }]);
+
+        let login = RouteKey::Http { host: "web.test".to_owned(), path: "/login".to_owned() };
+        let tls = RouteKey::Tls { server_name: "web.test".to_owned() };
+        routes.apply(&app("/shop/api", login.clone(), &["a:2"]));
+        for (id, key) in [("/evil/a", site()), ("/evil/b", login), ("/evil/c", tls)] {
+            routes.apply(&app(id, key, &["b:1"]));
+        }
+
+        let mut routes = start(routes.table.apps().clone());
+        let reaches_tls = |routes: &Routes| {
+            routes
+                .table
+                .router
+                .reaches(&mezzo_router::RouteKey::Tls { host: "web.test".to_owned() })
+        };
+        assert!(!reaches_tls(&routes));
+        assert_eq!(routes.table.problems().count(), 3);
+
+        routes.apply(&Update::Removed { id: "/shop/web".into() });
+        assert!(reaches_tls(&routes));
+        assert_eq!(routes.table.problems().count(), 0);
     }
 
     #[test]

@@ -10,10 +10,15 @@ use tokio::task::unconstrained;
 use super::AppRoutes;
 
 pub(crate) struct Table {
-    router: Router,
+    pub(super) router: Router,
     apps: BTreeMap<AppId, AppRoutes>,
     /// The apps that have each route.
     owners: BTreeMap<RouteKey, BTreeSet<AppId>>,
+    /// The apps with an inherited route for each [claim](claim_of). The leader would give these
+    /// hosts and ports to any app.
+    heirs: BTreeMap<RouteKey, BTreeSet<AppId>>,
+    /// The routes of which an app is left out in favour of an heir.
+    contested: BTreeSet<RouteKey>,
     /// The backends that have left an app's routes, and may still have requests.
     retired: BTreeSet<String>,
     refused: BTreeMap<RouteKey, InvalidRoute>,
@@ -30,6 +35,8 @@ impl Table {
             router,
             apps: BTreeMap::new(),
             owners: BTreeMap::new(),
+            heirs: BTreeMap::new(),
+            contested: BTreeSet::new(),
             retired: BTreeSet::new(),
             refused: BTreeMap::new(),
             forbidden: BTreeMap::new(),
@@ -58,8 +65,9 @@ impl Table {
         }
         self.version += 1;
 
-        let mut keys = BTreeSet::new();
-        for rule in self.apps.remove(id).unwrap_or_default().rules {
+        let old = self.apps.remove(id).unwrap_or_default();
+        let mut keys = self.replace_heir(id, &old, &app);
+        for rule in old.rules {
             self.owners.entry(rule.key.clone()).or_default().remove(id);
             self.retired.extend(rule.backends);
             keys.insert(rule.key);
@@ -81,22 +89,70 @@ impl Table {
         }
     }
 
+    /// Returns the routes whose apps may gain or lose their admission.
+    fn replace_heir(&mut self, id: &AppId, old: &AppRoutes, new: &AppRoutes) -> BTreeSet<RouteKey> {
+        let [before, after] =
+            [old, new].map(|app| BTreeSet::from_iter(app.inherited.iter().map(claim_of)));
+
+        let mut keys = BTreeSet::new();
+        for claim in before.symmetric_difference(&after) {
+            let heirs = self.heirs.entry(claim.clone()).or_default();
+            if after.contains(claim) {
+                heirs.insert(id.clone());
+            } else if heirs.remove(id) && heirs.is_empty() {
+                self.heirs.remove(claim);
+            }
+
+            let following = self.owners.range(claim..).map(|(key, _)| key);
+            keys.extend(following.take_while(|key| claim_of(key) == *claim).cloned());
+            if let RouteKey::Http { host, .. } = claim {
+                keys.insert(RouteKey::Tls { server_name: host.clone() });
+            }
+        }
+        keys
+    }
+
+    /// Returns whether an app may serve a route. As in the scheduler, a host belongs to one group,
+    /// and the roles in the root group are strangers to each other.
+    fn admits(&self, key: &RouteKey, id: &AppId) -> bool {
+        let Some(heirs) = self.heirs.get(&claim_of(key)) else { return true };
+        let role = |id: &AppId| self.apps.get(id).and_then(|app| app.role.as_deref());
+        heirs.iter().any(|heir| {
+            heir.group() == id.group() && (!id.group().is_empty() || role(heir) == role(id))
+        })
+    }
+
+    /// Returns the apps that serve a route, and notes whether another app is left out.
+    fn select_apps(&mut self, key: &RouteKey) -> Vec<AppId> {
+        let owners = self.owners.get(key).into_iter().flatten().cloned();
+        let (admitted, others): (Vec<_>, Vec<_>) = owners.partition(|id| self.admits(key, id));
+
+        if !others.is_empty() {
+            self.contested.insert(key.clone());
+        } else {
+            self.contested.remove(key);
+            if admitted.is_empty() {
+                self.owners.remove(key);
+            }
+        }
+        admitted
+    }
+
     fn publish(&mut self, key: RouteKey) {
         let table_key = table_key(&key);
         self.refused.remove(&key);
         self.forbidden.remove(&key);
         self.unreached.remove(&key);
 
-        let Some(owner) = self.owner(&key) else {
-            self.owners.remove(&key);
+        let ids = self.select_apps(&key);
+        let Some(owner) = self.owner(&ids) else {
             self.router.remove(&table_key);
             return;
         };
-        let owners = self.owners.get(&key).into_iter().flatten();
-        let apps = Vec::from_iter(owners.filter_map(|id| self.apps.get(id)));
+        let apps = Vec::from_iter(ids.iter().filter_map(|id| self.apps.get(id)));
 
         // The settings of the apps differ only while an update of their group arrives.
-        let mut route = Route { owner, on_demand: self.on_demand(&key), ..Route::default() };
+        let mut route = Route { owner, on_demand: self.on_demand(&ids), ..Route::default() };
         for rule in apps.iter().filter_map(|app| app.rule(&key)) {
             route.backends.extend_from_slice(&rule.backends);
             route.requires_tls |= rule.protocol == RouteProtocol::Https;
@@ -126,15 +182,15 @@ impl Table {
 
     /// A shared route counts towards the share of its first app. The apps whose role is unknown
     /// have one share together.
-    fn owner(&self, key: &RouteKey) -> Option<Owner> {
-        let id = self.owners.get(key)?.first()?;
+    fn owner(&self, ids: &[AppId]) -> Option<Owner> {
+        let id = ids.first()?;
         let role = self.apps.get(id)?.role.as_deref().unwrap_or("*");
         Some(Owner { role: role.into(), app: id.to_string().into() })
     }
 
     /// A shared route holds requests if any of its apps may sleep.
-    fn on_demand(&self, key: &RouteKey) -> Option<OnDemand> {
-        self.owners.get(key)?.iter().find_map(|id| {
+    fn on_demand(&self, ids: &[AppId]) -> Option<OnDemand> {
+        ids.iter().find_map(|id| {
             let reason = match self.apps.get(id)?.wake? {
                 WakeState::Starting => "no instance is ready yet",
                 WakeState::NoCapacity => "it is waiting for resources",
@@ -195,7 +251,24 @@ impl Table {
                  another --ip, and restart the app"
             ),
         });
-        refused.chain(forbidden)
+        let contested = self.contested.iter().map(|key| RouteProblem {
+            route: Some(key.clone()),
+            message:
+                "keeps the host or port for another app, which is held since a restore of the \
+                      masters; adopt or remove that app first"
+                    .to_owned(),
+        });
+        refused.chain(forbidden).chain(contested)
+    }
+}
+
+/// Returns the first possible key of a route's host or port.
+fn claim_of(key: &RouteKey) -> RouteKey {
+    match key {
+        RouteKey::Http { host, .. } | RouteKey::Tls { server_name: host } => {
+            RouteKey::Http { host: host.clone(), path: String::new() }
+        }
+        RouteKey::Tcp { .. } => key.clone(),
     }
 }
 
