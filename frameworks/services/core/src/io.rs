@@ -146,6 +146,18 @@ pub enum Effect {
     KeepNames(String),
 }
 
+impl Effect {
+    /// Returns the effects that turn the `old` DNS names into the `new` names.
+    pub(crate) fn name_changes(
+        old: &BTreeMap<String, IpAddr>,
+        new: &BTreeMap<String, IpAddr>,
+    ) -> Vec<Effect> {
+        let names = BTreeSet::from_iter(old.keys().chain(new.keys())).into_iter();
+        let changed = names.filter(|name| old.get(*name) != new.get(*name));
+        changed.map(|name| Effect::Name(name.clone(), new.get(name).copied())).collect()
+    }
+}
+
 impl From<mezzo_instances::Effect> for Effect {
     fn from(effect: mezzo_instances::Effect) -> Effect {
         match effect {

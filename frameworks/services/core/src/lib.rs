@@ -15,6 +15,7 @@
 //! | `scheduler`, `draft` | all services: inputs, requests and timers |
 //! | `ledger` | the shares of the top-level roles in the scheduler's limits |
 //! | `records`, `unmanaged` | the stored form of the services, and the tasks of services without a readable record |
+//! | `stray_labels`, `unmanaged_names` | the DNS names of the nodes and services that the records lack |
 //! | [`api`] | the bodies of requests and responses |
 //!
 //! Each input changes a service's state. The service then *settles*: it carries out actions until
@@ -41,9 +42,11 @@ mod records;
 mod release;
 mod scheduler;
 mod service;
+mod stray_labels;
 #[cfg(test)]
 mod typescript;
 mod unmanaged;
+mod unmanaged_names;
 
 pub use backups::{BACKUP_PLAN, StorageVersion};
 pub use draft::Draft;

@@ -185,6 +185,12 @@ impl Package {
         Some(self.spec.parameters.get(self.retention()?)?.max? as i64)
     }
 
+    /// Returns each node type that has a leader, with the DNS label of that leader.
+    pub(crate) fn leader_labels(&self) -> impl Iterator<Item = (&str, &str)> {
+        let types = self.spec.nodes.iter();
+        types.filter_map(|(name, kind)| Some((name.as_str(), kind.leader.as_deref()?)))
+    }
+
     /// Returns whether a parameter is the number of nodes of a type.
     pub(crate) fn is_count(&self, parameter: &str) -> bool {
         self.spec.nodes.values().any(|kind| kind.count == parameter)

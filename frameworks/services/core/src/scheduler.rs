@@ -17,6 +17,7 @@ use crate::records::{
     encode, read, read_service,
 };
 use crate::service::{Chronicle, REFUSAL, unlisted};
+use crate::unmanaged_names::UnmanagedNames;
 use crate::{Command, Config, Draft, Effect, Error, Input, RestoreError, Service, Violation};
 
 /// The state of the leading scheduler.
@@ -32,6 +33,7 @@ pub struct Scheduler {
     /// The records of forgotten services. They are deleted before a new service can store the same
     /// keys.
     deletions: Batch,
+    unmanaged_names: UnmanagedNames,
 }
 
 impl Scheduler {
@@ -94,6 +96,7 @@ impl Scheduler {
         Ok(Scheduler {
             changed: cx.services.keys().cloned().collect(),
             deletions: Batch::new(),
+            unmanaged_names: UnmanagedNames::default(),
             cx,
             is_local: false,
             deadlines: [].into(),
@@ -533,6 +536,11 @@ impl Scheduler {
         let owner = OwnerId::Unmanaged(name.to_owned());
         cx.engine.update(cx.now, &owner, status, standing);
         cx.engine.review_hold(cx.now, &owner, false);
+
+        // A recorded service with the same name has the DNS names.
+        if !cx.services.contains_key(name) && !cx.unreadable.contains_key(name) {
+            self.unmanaged_names.publish(name, cx);
+        }
     }
 
     fn operation_updated(&mut self, status: v1::OperationStatus) {

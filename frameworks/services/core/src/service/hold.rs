@@ -5,11 +5,9 @@
 //! tasks match the record, and it has no password that can change. Otherwise an operator adopts the
 //! tasks; see `adoption`.
 
-use std::collections::BTreeMap;
-use std::net::IpAddr;
 use std::ops::Range;
 
-use mezzo_instances::{Doubt, Stray};
+use mezzo_instances::Doubt;
 use mezzo_proto::v1;
 use mezzo_toolkit::AgentProfile;
 use mezzo_types::{AgentId, Now};
@@ -22,7 +20,6 @@ use crate::definition::Definition;
 use crate::ids::{TaskName, VolumeId};
 use crate::node::{Goal, Node};
 use crate::plan::{Plan, Step};
-use crate::pod::{Pod, Readiness};
 use crate::{Operation, Values};
 
 /// Minimum distance between the serial numbers before and after a restore.
@@ -167,38 +164,6 @@ impl Service {
         let mut known =
             self.nodes.values().flat_map(|node| &node.volume).map(|volume| &volume.agent);
         self.session.offering_agents.get(&id).or_else(|| known.find(|agent| agent.id == id))
-    }
-
-    /// Adds the DNS labels of the unknown servers to those of the record.
-    pub(super) fn add_stray_labels<'a>(
-        &'a self,
-        labels: &mut BTreeMap<&'a str, IpAddr>,
-        cx: &'a Context,
-    ) {
-        for (id, Stray { status, .. }) in cx.engine.holds.strays(&self.owner()) {
-            let task = TaskName::parse(id.as_str());
-            if task.helper.is_some() {
-                continue;
-            }
-            let Some(agent) = self.agent_of(status) else { continue };
-            let Some(ip) = agent.ip else { continue };
-            labels.insert(task.node, ip);
-
-            // A silent server cannot withdraw its claim, so that claim yields to any other claim.
-            let is_silent = cx.engine.conditions().get(&agent.id).suspicion.is_some()
-                || status.state() == v1::TaskState::TaskUnreachable;
-
-            let mut pod = Pod::default();
-            pod.apply_check(status, 0);
-            let kind =
-                task.node_type().and_then(|kind| self.definition.package.spec.nodes.get(kind));
-            if let Some(leader) = kind.and_then(|kind| kind.leader.as_deref())
-                && pod.readiness > Readiness::Ready
-                && !(is_silent && labels.contains_key(leader))
-            {
-                labels.insert(leader, ip);
-            }
-        }
     }
 
     pub(super) fn hold_reasons(&self, cx: &Context) -> Vec<String> {

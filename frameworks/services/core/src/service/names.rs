@@ -2,11 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use mezzo_proto::v1::TaskStatus;
+
 use super::Service;
 use crate::Effect;
 use crate::context::Context;
 use crate::node::Node;
 use crate::pod::Readiness;
+use crate::stray_labels::add_stray_labels;
 
 impl Service {
     pub(super) fn publish_names(&mut self, cx: &mut Context) {
@@ -22,20 +25,17 @@ impl Service {
                 .chain(leaders)
                 .filter_map(|(label, node)| Some((label.as_str(), node.location()?.agent.ip?))),
         );
-        self.add_stray_labels(&mut labels, cx);
+
+        let leader_labels = Vec::from_iter(self.definition.package.leader_labels());
+        let address = |status: &TaskStatus| self.agent_of(status)?.ip;
+        add_stray_labels(&mut labels, &cx.engine, &self.owner(), address, &leader_labels);
         let names = labels
             .into_iter()
             .map(|(label, ip)| (format!("{label}.{}", self.name()), ip))
             .collect();
 
-        let old = std::mem::replace(&mut self.session.names, names);
-        let new = &self.session.names;
-        let changed = BTreeSet::from_iter(
-            old.keys().chain(new.keys()).filter(|name| old.get(*name) != new.get(*name)),
-        );
-        cx.effects.extend(
-            changed.into_iter().map(|name| Effect::Name(name.clone(), new.get(name).copied())),
-        );
+        cx.effects.extend(Effect::name_changes(&self.session.names, &names));
+        self.session.names = names;
     }
 
     /// Gives each type's name to the latest claimant whose agent answers. Without such a node the

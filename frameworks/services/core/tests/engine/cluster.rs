@@ -56,6 +56,19 @@ impl Cluster {
         self.start_stream(Input::Subscribed { id: "framework".into(), is_local: true });
     }
 
+    /// Adds the address of its agent to the status of each task, as a real agent does.
+    pub fn report_addresses(&mut self) {
+        for task in self.master.tasks.values_mut() {
+            let address = v1::network_info::IpAddress {
+                ip_address: Some(format!("10.0.0.{}", task.agent)),
+                ..Default::default()
+            };
+            let network = v1::NetworkInfo { ip_addresses: vec![address], ..Default::default() };
+            task.status.container_status =
+                Some(v1::ContainerStatus { network_infos: vec![network], ..Default::default() });
+        }
+    }
+
     pub fn set_condition(&mut self, index: usize, condition: Condition) {
         self.conditions[index] = condition;
         let agent = &mut self.agents[index];

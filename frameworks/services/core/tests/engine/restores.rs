@@ -118,6 +118,29 @@ fn service_that_the_backup_lacks_runs_until_it_is_deleted() {
 }
 
 #[test]
+fn service_that_the_backup_lacks_keeps_its_names_until_it_is_deleted() {
+    let mut world = World::deployed();
+    world.cluster.report_addresses();
+    let names = world.names.clone();
+    let mut backup = world.store.clone();
+    backup.retain(|key, _| key == "framework");
+    restore_and_hold(&mut world, &backup);
+    assert_eq!(world.names, names);
+
+    for (node, exit_code) in [("data-1", 10), ("data-0", 0)] {
+        let server = world.cluster.find("server", node).unwrap();
+        world.cluster.check(&server, exit_code);
+    }
+    world.tick();
+    assert_eq!(world.names["primary.db"], names["data-1.db"]);
+
+    world.checker.allows_stops = true;
+    world.scheduler.kill_unmanaged("db");
+    world.wait(20);
+    assert!(world.names.values().all(Option::is_none), "{:?}", world.names);
+}
+
+#[test]
 fn service_that_is_unreadable_at_the_restore_is_held_later() {
     let mut world = World::deployed();
     let mut backup = world.store.clone();

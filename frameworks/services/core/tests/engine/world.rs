@@ -58,14 +58,16 @@ pub fn creation(manifest: &str) -> Changes {
     Changes { package: Some(PackageSource::Files(files(manifest))), ..Changes::default() }
 }
 
+fn config() -> Config {
+    Config { packages: [("model".to_owned(), files(MANIFEST))].into(), ..Config::default() }
+}
+
 impl World {
     /// Creates the service `db`.
     pub fn new(seed: u64, manifest: &str) -> World {
         let now = Now { mono_ns: 1, unix_ns: 1 };
         let store = BTreeMap::new();
-        let packages = [("model".to_owned(), files(MANIFEST))].into();
-        let config = Config { packages, ..Config::default() };
-        let scheduler = Scheduler::restore(config, now, &store).unwrap();
+        let scheduler = Scheduler::restore(config(), now, &store).unwrap();
         let mut world = World {
             scheduler,
             cluster: Cluster::new(),
@@ -208,7 +210,7 @@ impl World {
     }
 
     pub fn fail_over(&mut self) {
-        self.scheduler = Scheduler::restore(Config::default(), self.now, &self.store).unwrap();
+        self.scheduler = Scheduler::restore(config(), self.now, &self.store).unwrap();
         self.subscribe();
     }
 
@@ -216,7 +218,7 @@ impl World {
     pub fn restore(&mut self, backup: &Store) {
         self.store.clone_from(backup);
         self.names.clear();
-        self.scheduler = Scheduler::restore(Config::default(), self.now, &self.store).unwrap();
+        self.scheduler = Scheduler::restore(config(), self.now, &self.store).unwrap();
         self.scheduler.hold_after_restore();
         self.subscribe();
     }
