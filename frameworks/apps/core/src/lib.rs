@@ -35,6 +35,7 @@
 //! | `volume_deletions` | None; stores the engine's requests to delete volumes |
 //! | `kept_volumes` | Volumes that wait for their app to return |
 //! | `contest` | None; finds the indexes between whose persistent volumes a user must choose |
+//! | `successors` | None; keeps tasks away from volumes that a missing agent may have replaced |
 //! | `retired_reservations` | Kept volumes whose reservations must still give up CPUs and memory |
 //! | `last_restore` | The marker of the instances that are newer than the last restore |
 //! | `store` | Changed records, and the stored bytes of each `tenant` |
@@ -75,6 +76,7 @@ mod scheduler;
 mod sets;
 mod store;
 mod stray_instance;
+mod successors;
 mod tenant;
 mod timers;
 mod transfers;

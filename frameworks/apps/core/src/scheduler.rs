@@ -556,6 +556,15 @@ impl Scheduler {
             || self.cx.census.has_strays()
             || self.cx.volumes.needs_inventory();
 
+        // Only an inventory shows that the last missing agent is back, or was marked as gone.
+        let awaits_agents = self.queue.iter().any(|(need, _)| {
+            let workload = self.workloads.get(&need.app.id);
+            workload.is_some_and(|own| own.wait_for_successors(&self.cx).is_some())
+        });
+        if awaits_agents {
+            self.cx.engine.search.intensify(self.cx.now);
+        }
+
         // Demands also depend on the free storage, a recovery and the age of failed starts.
         self.review_demands();
         self.sets.retry();

@@ -18,6 +18,10 @@ pub(crate) struct VolumeHistory {
     pub origin: Option<VolumeId>,
     /// True if a user has restored the data, or has returned to the volume.
     pub is_chosen: bool,
+    /// The time of the last restore of the masters after which the volume has proved to have no
+    /// [successor](crate::successors).
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub current_after: Option<Timestamp>,
     /// The time at which the volume was first seen with its schedule.
     pub scheduled_since: Option<Timestamp>,
     /// The retention of all schedules that the volume has had since a user last changed it.

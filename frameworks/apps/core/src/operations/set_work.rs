@@ -29,7 +29,7 @@ use super::wait::Wait;
 use super::{OperationError, Parts, View};
 use crate::context::Context;
 use crate::offer::Offer;
-use crate::{Error, VolumeId};
+use crate::{Error, VolumeId, successors};
 
 /// Size of a set below which a loss causes no warning, because a few files decide that size.
 const LOSS_BYTES_MIN: u64 = 1 << 20;
@@ -484,7 +484,7 @@ impl SetWork {
         }
 
         if self.phases().ends_with(&[phase, Phase::Starting]) {
-            self.switch(storages, parts)?;
+            self.switch(&set.role, storages, parts)?;
         }
         Ok(())
     }
@@ -527,7 +527,7 @@ impl SetWork {
     }
 
     /// Gives the apps the new volumes, if there are any. No way leads back from here.
-    fn switch(&mut self, storages: &Storages, parts: &mut Parts) -> Result<(), Error> {
+    fn switch(&mut self, role: &str, storages: &Storages, parts: &mut Parts) -> Result<(), Error> {
         let Some(destination) = &self.destination else { return Ok(()) };
         destination.check_switch(&self.selector, parts.view())?;
         let ids = destination.ids(parts.cx).ok_or(OperationError::Changed)?;
@@ -546,6 +546,7 @@ impl SetWork {
                     new.is_chosen = true;
                     new.last_backup = is_own.then(|| restoration.backup());
                 });
+                successors::rule_out(id, role, cx);
             }
         }
 

@@ -34,6 +34,13 @@ pub(crate) enum VolumeWait {
     )]
     Rivals { key: VolumeKey, candidates: String },
     #[error(
+        "an agent that has not returned since the restore of the masters may have newer data of \
+         {key}; bring back the missing agents of `mezzo agents`, give up a lost agent with \
+         `mezzo mark-agent-gone`, or accept the known data with `mezzo app volumes keep {} {ids}`",
+        .key.project
+    )]
+    Successor { key: VolumeKey, ids: String },
+    #[error(
         "the record of the volume {0} is unreadable; run the version of Mezzo that wrote it, or \
          start without its data with `mezzo app replace`"
     )]

@@ -62,6 +62,10 @@ impl Scheduler {
             && cx.engine.search.recovery(cx.now) != Recovery::JustBegun
         {
             cx.last_restore.note_all_agents(&mut cx.store);
+            for (need, _) in self.queue.iter() {
+                cx.engine.demands.revive(&need.app.role);
+            }
+            self.review_demands();
             self.sets.retry();
         }
 

@@ -105,7 +105,9 @@ impl Scheduler {
     pub fn needs_attention(&self, app: &PathId) -> bool {
         let expected = self.workloads.get(app).map_or(0, Workload::expected);
         let has_doubt = self.volume_report(app).is_some_and(|report| report.doubt().is_some())
-            || self.workloads.get(app).is_some_and(|own| !own.contests(&self.cx).is_empty());
+            || self.workloads.get(app).is_some_and(|own| {
+                !own.contests(&self.cx).is_empty() || own.wait_for_successors(&self.cx).is_some()
+            });
         self.is_held(app) || has_doubt || self.ready_count(app) < expected as usize
     }
 
@@ -557,12 +559,16 @@ impl Scheduler {
 
     /// Describes an app's wait for its volumes, or for room beside the volumes of its project.
     pub(super) fn volume_obstacle(&self, id: &PathId) -> Option<String> {
-        if let Some(contest) = self.workloads.get(id)?.contests(&self.cx).first() {
+        let workload = self.workloads.get(id)?;
+        if let Some(contest) = workload.contests(&self.cx).first() {
             let index = contest.first.index;
             return Some(format!(
                 "instance {index} cannot start again, because {}",
                 contest.wait()
             ));
+        }
+        if let Some(wait) = workload.wait_for_successors(&self.cx) {
+            return Some(wait);
         }
         self.volume_report(id)?.obstacle(self.queue.rejections(id))
     }

@@ -15,7 +15,7 @@ use crate::sets::requests::{SetReplacement, check_agent};
 use crate::workload::Workload;
 use crate::{
     Error, Goal, Instance, InstanceId, Irreplaceable, Listing, ProjectVolume, VolumeError,
-    VolumeStanding, transfers, volume_deletions,
+    VolumeStanding, successors, transfers, volume_deletions,
 };
 
 impl Scheduler {
@@ -207,6 +207,7 @@ impl Scheduler {
             }
             for id in chosen.volume_ids() {
                 cx.histories.edit(&id, &mut cx.store, |history| history.is_chosen = true);
+                successors::rule_out(&id, &chosen.role, cx);
             }
             self.workloads.change(&chosen.instance.app, |own| own.take_volumes(&chosen, cx));
         }
@@ -230,7 +231,7 @@ impl Scheduler {
             check_agent(&key, &volumes.agent, contest.agents(), listing, &self.cx)?;
             return Ok(volumes);
         }
-        if kept.is_none() {
+        if kept.is_none() && !volumes.volume_ids().any(|id| successors::may_exist(&id, &self.cx)) {
             return Err(VolumeError::NoCandidate(key).into());
         }
 

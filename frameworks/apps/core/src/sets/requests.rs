@@ -9,7 +9,9 @@ use super::Sets;
 use crate::context::Context;
 use crate::project_volumes::Stage;
 use crate::workloads::Workloads;
-use crate::{Error, Irreplaceable, Listing, ProjectVolume, VolumeError, VolumeId, VolumeStanding};
+use crate::{
+    Error, Irreplaceable, Listing, ProjectVolume, VolumeError, VolumeId, VolumeStanding, successors,
+};
 
 /// Deletes volumes with their data, once their stopping tasks have ended.
 pub(crate) fn delete(ids: &[VolumeId], sets: &Sets, cx: &mut Context) -> Result<(), Error> {
@@ -48,9 +50,10 @@ pub(crate) fn keep(
         check_agent(&volume.key, &volume.agent, claimants.map(|other| &other.agent), listing, cx)?;
     }
 
-    for ProjectVolume { id, key, agent, .. } in chosen.into_values() {
+    for ProjectVolume { id, key, role, agent, .. } in chosen.into_values() {
         cx.volumes.make_current(&id, Stage::Reinstated, &mut cx.store);
         cx.histories.edit(&id, &mut cx.store, |history| history.is_chosen = true);
+        successors::rule_out(&id, &role, cx);
         stop_users(&[key].into(), Some(&agent), sets, workloads, cx);
     }
     // The search takes the inventory.
@@ -63,7 +66,13 @@ fn candidate<'a>(id: &VolumeId, cx: &'a Context) -> Result<&'a ProjectVolume, Er
     let volume = existing(id, cx)?;
     let key = volume.key.clone();
     check_holds(&key.project, cx)?;
-    if !matches!(volume.standing, VolumeStanding::Rival | VolumeStanding::Replaced) {
+
+    let is_candidate = match volume.standing {
+        VolumeStanding::Rival | VolumeStanding::Replaced => true,
+        VolumeStanding::Current => successors::may_exist(id, cx),
+        _ => false,
+    };
+    if !is_candidate {
         return Err(VolumeError::NoCandidate(key).into());
     }
     if cx.volumes.current(&key).is_some_and(|current| current.role != volume.role) {

@@ -5,6 +5,7 @@ use mezzo_instances::{Location, Stop};
 use mezzo_proto::v1::TaskState;
 use mezzo_types::{Resources, TaskId};
 
+use super::launch::is_waiting;
 use super::replacements::Replacements;
 use super::slots::SlotKey;
 use super::target::{Kind, Mark, is_active};
@@ -14,7 +15,7 @@ use crate::context::Context;
 use crate::instance::{Phase, VolumeState};
 use crate::kept_volumes::KeptReservation;
 use crate::stray_instance::StrayInstance;
-use crate::{Goal, Instance, InstanceId, Misfit, Task};
+use crate::{Goal, Instance, InstanceId, Misfit, Task, successors};
 
 impl Workload {
     /// Distrusts the records of a backup. Their ports may belong to other tasks by now, and their
@@ -226,13 +227,25 @@ impl Workload {
             }
         }
 
-        let is_idle = |own: &Instance| own.is_resident() && !is_running(own);
-        if !cx.has_all_agents && self.instances().any(is_idle) {
-            doubts.push(
-                "warning: the agents that have not returned may have newer volumes, if you have moved, restored or replaced an instance since the backup".to_owned(),
-            );
-        }
+        doubts.extend(self.wait_for_successors(cx));
         doubts
+    }
+
+    /// Describes the first instance that does not start while a missing agent may have its data.
+    pub fn wait_for_successors(&self, cx: &Context) -> Option<String> {
+        if !cx.last_restore.lacks_agents() || self.desired() == 0 {
+            return None;
+        }
+
+        let app = self.app();
+        let (index, wait) = if app.has_mounts() {
+            self.due_slots(app)
+                .find_map(|(_, index)| Some((index, successors::wait_of_mounts(app, index, cx)?)))?
+        } else {
+            let mut waiting = self.instances().filter(|own| is_waiting(own));
+            waiting.find_map(|own| Some((own.index, successors::wait_of_instance(own, cx)?)))?
+        };
+        Some(format!("instance {index} does not start yet, because {wait}"))
     }
 
     /// Returns the contests between volumes that the app could use.

@@ -21,7 +21,7 @@ use crate::instance::VolumeState;
 use crate::offer::Offer;
 use crate::project_volumes::PROJECT_VOLUMES_MAX;
 use crate::queue::Need;
-use crate::{Goal, Instance, InstanceId, OfferStatistics, ProjectVolume, Task, tenant};
+use crate::{Goal, Instance, InstanceId, OfferStatistics, ProjectVolume, Task, successors, tenant};
 
 /// The values that all launches of one definition on one set of offers share.
 pub(super) struct Template<'a> {
@@ -424,6 +424,9 @@ impl Workload {
         };
         let mut mismatches = self.bans(cx);
         mismatches.extend(offer.pool().check_volume_views());
+        if successors::wait_of_mounts(app, index, cx).is_some() {
+            mismatches.push(successors::MISMATCH);
+        }
         if let Some(mismatch) = check_unknown_users(app, index, &offer.agent().id, cx) {
             cx.engine.search.intensify(cx.now);
             mismatches.push(mismatch);
@@ -792,6 +795,7 @@ impl Workload {
             is_past_spare_delay: false,
             is_spare: self.instances.has((run, index), Mark::NeedsSpare),
         };
+        successors::note_task(&instance, cx);
         self.instances.launch(instance, cx);
     }
 }

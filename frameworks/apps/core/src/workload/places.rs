@@ -30,7 +30,7 @@ use crate::project_volumes::VolumeWait;
 use crate::quota::{CHECK_INTERVAL, Shortage};
 use crate::rooms::{Size, demand_outside_room};
 use crate::timers::Timer;
-use crate::{Goal, Instance, InstanceId, OfferStatistics};
+use crate::{Goal, Instance, InstanceId, OfferStatistics, successors};
 
 /// Maximum number of instances without a place that are examined after each event.
 const UNPLACED_MAX: usize = 32;
@@ -454,6 +454,9 @@ impl Workload {
 /// Checks that the volumes and the room for `app` exist, and are on the agent of `instance`.
 fn check_home(app: &App, instance: &Instance, cx: &Context) -> Result<(), NoPlace> {
     let Some(home) = cx.volumes.home(app, instance.index)? else { return Ok(()) };
+    if let Some(wait) = successors::wait_of_mounts(app, instance.index, cx) {
+        return Err(wait.into());
+    }
     let is_at_home = home.id == instance.agent.id;
 
     let mut needed = Size::of(&app.demand());
@@ -505,6 +508,9 @@ pub(super) fn relaunch_obstacle(instance: &Instance, cx: &Context) -> Option<Mis
     if instance.is_resident() {
         if cx.kept.has_rival_of(instance) {
             return Some(Mismatch::Policy("the instance's volumes are contested"));
+        }
+        if successors::wait_of_instance(instance, cx).is_some() {
+            return Some(successors::MISMATCH);
         }
         let is_locked = cx.locked_instances.contains(&(instance.id.app.clone(), instance.index));
         return is_locked.then_some(Mismatch::Policy("a backup, restore or move has the volumes"));

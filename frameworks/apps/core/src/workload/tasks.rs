@@ -19,7 +19,9 @@ use crate::context::Context;
 use crate::instance::{Phase, VolumeState, message_of};
 use crate::kept_volumes::KeptReservation;
 use crate::plan::CarriedService;
-use crate::{Error, Event, Goal, Instance, InstanceId, Irreplaceable, retired_reservations};
+use crate::{
+    Error, Event, Goal, Instance, InstanceId, Irreplaceable, retired_reservations, successors,
+};
 
 /// The master's answer to the COMMIT of a gang.
 pub(crate) enum CommitAnswer {
@@ -63,6 +65,9 @@ impl Workload {
             && !instance.task.predates_mounts
         {
             cx.volumes.note_use(&instance.app, instance.index, &mut cx.store);
+        }
+        if status.state() == TaskState::TaskRunning {
+            successors::note_task(instance, cx);
         }
 
         if let Some(attempt) = &mut self.record.attempt {

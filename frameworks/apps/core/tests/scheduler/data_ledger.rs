@@ -43,7 +43,7 @@ pub struct Ledger {
     retired: BTreeSet<String>,
     /// The volumes that a user has asked to delete.
     given_up: BTreeSet<String>,
-    /// The volumes that were retired before the restore of the masters.
+    /// The volumes that were retired before the restore of the masters, but still had a task.
     revived: BTreeSet<String>,
     /// The volumes whose agents were missing at that restore.
     hidden: BTreeSet<String>,
@@ -79,9 +79,12 @@ impl Ledger {
     }
 
     /// Notes a restore. A backup may lack a request, so only later data proves that a volume has
-    /// lost its name, and only if the agent of that data answers.
+    /// lost its name, and only if the agent of that data answers or no task has the volume.
     pub fn restore(&mut self, cluster: &Cluster) {
-        self.revived.append(&mut self.retired);
+        let views = cluster.live_tasks().flat_map(|task| &task.views);
+        let in_use = BTreeSet::from_iter(views.map(|view| view.volume.clone()));
+        self.revived.extend(std::mem::take(&mut self.retired).intersection(&in_use).cloned());
+
         for (volume, (agent, _)) in cluster.volumes() {
             if cluster.agents[agent].is_unreachable {
                 self.hidden.insert(volume);

@@ -65,6 +65,7 @@ mod sets;
 mod simulation;
 mod spares;
 mod steps;
+mod successors;
 mod team;
 mod transfers;
 mod trials;

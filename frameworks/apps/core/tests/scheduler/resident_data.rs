@@ -246,6 +246,7 @@ fn app_that_is_newer_than_the_backup_inherits_no_contested_volumes() {
 #[test]
 fn newer_volumes_of_a_late_agent_are_no_leftovers() {
     let mut world = database();
+    let original = world.volumes(DB);
     let backup = world.records.clone();
     succeed(&mut world, move_db());
     let moved = world.volumes(DB);
@@ -253,9 +254,9 @@ fn newer_volumes_of_a_late_agent_are_no_leftovers() {
 
     world.cluster.set_unreachable(moved[0].0, true);
     restore_without_task(&mut world, &backup);
-    assert!(world.scheduler.plan_adoption(&id(DB)).unwrap().concat().contains("newer volumes"));
     world.checker.leave(&moved[0].1);
     adopt(&mut world);
+    return_to(&mut world, &original[0].1);
     world.cluster.set_unreachable(moved[0].0, false);
     world.run(600.0);
 
