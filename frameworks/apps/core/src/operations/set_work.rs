@@ -398,11 +398,11 @@ impl SetWork {
                 None => view.workloads.check_restartable(tasks.iter().copied())?,
             }
 
-            // A restore discards the data that an interrupted migration leaves.
+            // A restore discards the data that an interrupted job leaves.
             if self.kind() != OperationKind::Restore
-                && let Some(job) = tasks.iter().find(|user| user.app.mezzo.runs_on_deploy())
+                && let Some(job) = tasks.iter().find(|user| user.app.mezzo.job.is_some())
             {
-                return Ok(Some(Wait::Migration(job.id.app.clone())));
+                return Ok(Some(Wait::Job(job.id.app.clone())));
             }
             if self.storage.is_none() && !has_client {
                 return Ok(Some(Wait::ClientArrival));
@@ -579,10 +579,12 @@ impl SetWork {
             && (settings.kind == Kind::Scheduled || !is_cancelled)
         {
             let failure = FailedBackup { time: parts.cx.time(), reason: error.to_string() };
+            let is_unnoticed = phase == Phase::Uploading
+                || (phase == Phase::Stopping && !self.standstill.has_begun());
             for id in Data::of(&self.selector, parts.view()).ids() {
                 parts.cx.histories.edit(&id, &mut parts.cx.store, |history| {
                     history.last_failure = Some(failure.clone());
-                    history.may_retry = phase == Phase::Uploading && !is_cancelled;
+                    history.may_retry = is_unnoticed && !is_cancelled;
                 });
             }
         }

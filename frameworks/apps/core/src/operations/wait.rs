@@ -40,8 +40,11 @@ pub(super) enum Wait {
     ShuttingDown(String),
     #[error("{0} is deactivated, and starts no tasks; `mezzo reactivate {0}` ends that")]
     Deactivated(String),
-    #[error("the migration {0} is running, and must not be interrupted")]
-    Migration(PathId),
+    #[error(
+        "the job {0} is running, and must not be interrupted; wait for its end, or run \
+         `mezzo job stop {0}`"
+    )]
+    Job(PathId),
     #[error("{app} has not stopped yet")]
     Stop { app: PathId, grace: Duration },
     #[error("{0} is not ready on its volumes yet; see `mezzo app explain {0}`")]
@@ -71,7 +74,7 @@ impl Wait {
             Wait::Task => None,
             Wait::Place(_) => Some(PLACE_LIMIT),
             Wait::Client | Wait::ClientArrival => Some(RunCommand::CLIENT_TIMEOUT),
-            Wait::Launch(_) | Wait::Migration(_) | Wait::Start(_) => Some(cx.config.launch_timeout),
+            Wait::Launch(_) | Wait::Job(_) | Wait::Start(_) => Some(cx.config.launch_timeout),
             Wait::Stop { grace, .. } => Some(AGENT_LIMIT.saturating_add(*grace)),
             Wait::Reservation { .. }
             | Wait::Offer(_)

@@ -21,6 +21,7 @@ use crate::steps::Fault;
 use crate::steps::Work::{Check, Commit, Snapshot, Upload};
 use crate::world::{World, app, by_ann, id};
 
+const JOB: &str = "/shop/report";
 const HOUR_SECONDS: f64 = 3600.0;
 
 pub fn back_up_with_stop() -> OperationRequest {
@@ -229,30 +230,52 @@ fn backup_stops_no_task_of_an_app_that_has_given_up() {
     assert!(error.contains("`mezzo app restart /shop/db`"), "{error}");
 }
 
+/// Starts a job in the shop's set, and returns its task.
+fn start_job(world: &mut World, is_migration: bool) -> String {
+    let mut job = writer(JOB, &["files"]);
+    job["mezzo"]["job"] = json!({"runOnDeploy": is_migration});
+    job.as_object_mut().unwrap().retain(|key, _| key != "instances");
+    job["healthChecks"] = json!([]);
+
+    world.put(&[job]);
+    world.run(30.0);
+    world.ids(JOB).remove(0)
+}
+
 #[test]
-fn backup_and_move_stop_their_set_only_after_its_migration() {
-    const MIGRATION: &str = "/shop/migrate";
+fn backup_and_move_stop_their_set_only_after_its_jobs() {
+    for is_migration in [false, true] {
+        for request in [back_up_with_stop(), move_db()] {
+            let mut world = shop();
+            let task = start_job(&mut world, is_migration);
+            let before = tasks(&world);
 
-    for request in [back_up_with_stop(), move_db()] {
-        let mut world = shop();
-        let mut migration = writer(MIGRATION, &["files"]);
-        migration["mezzo"]["job"] = json!({"runOnDeploy": true});
-        migration.as_object_mut().unwrap().retain(|key, _| key != "instances");
-        migration["healthChecks"] = json!([]);
-        world.put(&[migration]);
-        world.run(30.0);
-        let task = world.ids(MIGRATION).remove(0);
-        let before = tasks(&world);
+            let started = start(&mut world, request);
+            run_until(&mut world, |world| operation(world, &started).phase == Phase::Stopping);
+            world.run(60.0);
+            assert_eq!(world.ids(JOB), [task.as_str()]);
+            assert_eq!(tasks(&world), before);
 
-        let started = start(&mut world, request);
-        run_until(&mut world, |world| operation(world, &started).phase == Phase::Stopping);
-        world.run(60.0);
-        assert_eq!(world.ids(MIGRATION), [task.as_str()]);
-        assert_eq!(tasks(&world), before);
-
-        world.cluster.report(&task, TaskState::TaskFinished);
-        assert_eq!(finish(&mut world, &started).phase, Phase::Succeeded);
+            world.cluster.report(&task, TaskState::TaskFinished);
+            assert_eq!(finish(&mut world, &started).phase, Phase::Succeeded);
+        }
     }
+}
+
+#[test]
+fn scheduled_backup_that_a_long_job_has_prevented_is_repeated_soon() {
+    let mut world = shop();
+    let mut db = writer(DB, &["files"]);
+    db["mezzo"]["backup"] = json!({"cron": "0 1 * * *", "mode": "stop"});
+    world.put(&[db]);
+    let task = start_job(&mut world, false);
+
+    world.run(HOUR_SECONDS + 600.0);
+    assert_eq!((world.ids(JOB), world.steps.snapshots().len()), (vec![task.clone()], 0));
+
+    world.cluster.report(&task, TaskState::TaskFinished);
+    world.run(HOUR_SECONDS / 2.0);
+    assert_eq!(world.steps.snapshots().len(), 1);
 }
 
 #[test]
