@@ -11,6 +11,7 @@ use mezzo_apps_model::{BackupMode, BackupPolicy, PathId};
 use mezzo_backups::ErrorKind;
 use serde_json::json;
 
+use crate::bystanders;
 use crate::cluster::ROLE;
 use crate::data_ledger::{PROJECT, key};
 use crate::images::with_image;
@@ -85,12 +86,17 @@ impl Custodian {
             }
             2 => cancel_any(world),
             3 => draw_schedule(world),
+            4..=6 => stop_beside_bystander(world),
             _ => start_operation(world),
         }
     }
 
     /// Notes the successes, and sometimes copies for a move that waits for its client.
     pub fn attend(&mut self, world: &mut World) {
+        if world.below(2) == 0 {
+            bystanders::dismiss(world);
+        }
+
         report_clients(world);
         for operation in world.scheduler.operations(&PathId::root()) {
             if can_copy(world, &operation) && world.below(3) > 0 {
@@ -105,6 +111,7 @@ impl Custodian {
     /// Ends the schedules and the faults of steps, and checks `operations-end`.
     pub fn end(&mut self, world: &mut World) {
         world.steps.faults.clear();
+        bystanders::dismiss(world);
         let apps = world.scheduler.catalog().apps(&id(PROJECT));
         let scheduled = apps.filter(|app| app.mezzo.backup.is_some()).map(|app| app.id.clone());
         for app in Vec::from_iter(scheduled) {
@@ -157,9 +164,7 @@ fn remove_resident(world: &mut World) {
 fn start_operation(world: &mut World) {
     // Most operations would otherwise wait for an agent, or for their predecessors.
     if world.below(3) > 0 {
-        end_faults(world);
-        world.steps.faults.clear();
-        run_briefly(world, |world| unfinished(world).is_empty());
+        settle(world);
     }
     if world.below(3) == 0 {
         let work = pick(world, &WORKS);
@@ -177,6 +182,22 @@ fn start_operation(world: &mut World) {
     for _ in 0..world.below(8) {
         world.step(world.cluster.now_ms + 100);
     }
+}
+
+/// Starts an operation whose set has a task that it must not stop.
+fn stop_beside_bystander(world: &mut World) {
+    settle(world);
+    if let Some(request) = bystanders::draw(world) {
+        _ = world.operate(request);
+        run_briefly(world, |world| unfinished(world).is_empty());
+    }
+}
+
+/// Ends the faults, and gives the operations some time to end.
+fn settle(world: &mut World) {
+    end_faults(world);
+    world.steps.faults.clear();
+    run_briefly(world, |world| unfinished(world).is_empty());
 }
 
 fn run_briefly(world: &mut World, is_done: impl Fn(&World) -> bool) {

@@ -5,6 +5,7 @@ mod autoscaling;
 mod backups;
 mod build_simulation;
 mod built_images;
+mod bystanders;
 mod carry_over;
 mod checker;
 mod claims;

@@ -1,6 +1,6 @@
 //! The scheduler's shell and its users, in virtual time.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt::Debug;
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,6 +20,7 @@ use mezzo_types::{IdSource, Now};
 use serde_json::{Value, json};
 
 use crate::autoscaling::Load;
+use crate::bystanders;
 use crate::checker::Checker;
 use crate::cluster::{Cluster, ClusterExt, ROLE, empty_cluster};
 use crate::data_ledger::{Ledger, key_in};
@@ -98,6 +99,8 @@ pub struct World {
     pub secrets: FoundSecrets,
     /// The tasks for which the service scheduler waits.
     pub service_tasks: Vec<WaitingTask>,
+    /// The tasks for which the scheduler has sent a KILL.
+    kills: BTreeSet<String>,
     random: IdSource,
 }
 
@@ -130,6 +133,7 @@ impl World {
             config,
             secrets: FoundSecrets { agents_may_resolve: true, ..FoundSecrets::default() },
             service_tasks: Vec::new(),
+            kills: BTreeSet::new(),
             random: IdSource::new([seed, 2]),
         };
 
@@ -577,6 +581,11 @@ impl World {
                 self.follow_switches();
                 if let Some(ledger) = &self.ledger {
                     ledger.check(&call, self.scheduler.catalog(), &self.cluster);
+                }
+                if let Some(kill) = &call.kill
+                    && self.kills.insert(kill.task_id.value.clone())
+                {
+                    bystanders::check_kill(self, &kill.task_id.value);
                 }
                 self.checker.call(&call, &self.cluster);
                 self.calls.push_back(call);
