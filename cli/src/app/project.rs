@@ -65,7 +65,8 @@ pub(super) async fn show(client: &Client, project: &Project) -> Result<(), Failu
             format!("{number}, {}, {}{author}", word(outcome), relative(*time)),
         ));
         facts.extend(message.clone().map(|message| ("Message:", message)));
-        facts.extend(release.returns_to.map(|target| ("Returns to:", target.to_string())));
+        facts.extend(release.returns_to.map(|target| ("Went back to:", target.to_string())));
+        facts.extend(project.rollback_target.map(|target| ("Rollback to:", target.to_string())));
 
         let undone = project.releases.iter().filter(|other| other.returned_by == Some(*number));
         for failed in undone.chain([release]) {

@@ -698,6 +698,7 @@ export type Project = {
   id: PathId;
   releases: Array<Release>;
   inner?: Array<PathId>;
+  rollbackTarget?: number;
 };
 
 export type ProjectMount = {

@@ -22,6 +22,10 @@ pub struct Project {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[cfg_attr(test, ts(as = "Option<_>", optional))]
     pub inner: Vec<PathId>,
+    /// The release to which a rollback without a number would return.
+    #[serde(default, rename = "rollbackTarget", skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, ts(optional))]
+    pub rollback_target: Option<u64>,
 }
 
 impl Project {

@@ -15,10 +15,10 @@ pub(super) fn show(state: &State, call: &Call) -> Reply {
         call.visible_app(state)?;
     }
 
-    let Project { id, releases, mut inner } = state.core.project(&id);
+    let Project { id, releases, mut inner, rollback_target } = state.core.project(&id);
     inner.retain(|group| call.caller.may_view_group(group));
     let releases = releases.into_iter().filter_map(|release| visible_part(call, release));
-    Ok(response::json(&Project { id, releases: releases.collect(), inner }))
+    Ok(response::json(&Project { id, releases: releases.collect(), inner, rollback_target }))
 }
 
 /// A caller sees a release only with all its apps. The cause of a failure may quote their values.

@@ -70,7 +70,7 @@ impl Scheduler {
 
     /// Returns the last release that has worked, and differs from the project by more than
     /// restarts.
-    fn default_target(&self, project: &PathId, with_data: bool) -> Result<u64, Error> {
+    pub(super) fn default_target(&self, project: &PathId, with_data: bool) -> Result<u64, Error> {
         let history = self.projects.history(project);
         let is_settled = history.newest().is_some_and(Record::has_succeeded);
         for number in history.default_targets(with_data) {

@@ -231,7 +231,8 @@ impl Scheduler {
             let groups = self.catalog.groups(&id).skip(1).map(|group| group.id.clone());
             inner.extend(groups.filter(|group| self.projects.is_project(group)));
         }
-        Project { id, releases, inner }
+        let rollback_target = self.default_target(&id, false).ok();
+        Project { id, releases, inner, rollback_target }
     }
 
     /// Returns the numbered release that a deployed plan has started, or that its file has joined.

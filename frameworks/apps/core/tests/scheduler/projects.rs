@@ -100,6 +100,18 @@ fn pair(web: &str, worker: &str) -> [Value; 2] {
 }
 
 #[test]
+fn project_names_the_release_that_a_rollback_takes_after_an_automatic_return() {
+    let mut world = after(&[&pair("v1", "v1"), &pair("v2", "v2"), &pair("crash", "v3")]);
+    let project = world.scheduler.project(&id("/shop"));
+    assert_eq!((project.releases[0].returns_to, project.rollback_target), (Some(2), Some(1)));
+
+    roll_back(&mut world, None, false).unwrap();
+
+    let project = world.scheduler.project(&id("/shop"));
+    assert_eq!((project.releases[0].returns_to, project.rollback_target), (Some(1), None));
+}
+
+#[test]
 fn failed_release_returns_as_a_whole_and_keeps_its_migration() {
     let shop = |schema, web, worker| {
         [
