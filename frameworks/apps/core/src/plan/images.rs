@@ -244,8 +244,9 @@ impl<'a> ImageChoice<'a> {
             Some(FoundImage::Details(details)) => return Some(details),
             Some(FoundImage::Refused(cause)) => self.refuse(app, name, cause),
             Some(FoundImage::NoAnswer(cause)) => {
-                let cause =
-                    format!("its VOLUMEs are unknown, so their data could be lost: {cause}");
+                let cause = format!(
+                    "{cause}; only the image shows which paths need volumes, so try again when it is available"
+                );
                 self.refuse(app, name, &cause);
             }
             Some(FoundImage::Digest(_) | FoundImage::Local) | None => {

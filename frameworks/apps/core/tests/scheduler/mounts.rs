@@ -116,7 +116,8 @@ fn image_volume_outlasts_its_image_and_needs_an_answer() {
     world.registry.is_down = true;
     release(&mut world, &with_image("db:1"));
     assert_eq!(world.ids("/shop/db"), tasks);
-    assert!(dry_run(&world, &with_image("db:2")).contains("their data could be lost"));
+    let refusal = dry_run(&world, &with_image("db:2"));
+    assert!(refusal.contains("db:2: the registry is down; only the image shows"), "{refusal}");
 
     world.registry.is_down = false;
     release(&mut world, &with_image("db:2"));
