@@ -21,7 +21,7 @@ use crate::projects;
 use crate::steps::{Fault, Work};
 use crate::world::{Records, World, app, id, job, resident};
 
-const SAMPLES: [&str; 18] = [
+const SAMPLES: [&str; 19] = [
     include_str!("records/1.tsv"),
     include_str!("records/2.tsv"),
     include_str!("records/3.tsv"),
@@ -40,6 +40,7 @@ const SAMPLES: [&str; 18] = [
     include_str!("records/16.tsv"),
     include_str!("records/17.tsv"),
     include_str!("records/18.tsv"),
+    include_str!("records/19.tsv"),
 ];
 /// Fields that are still read, but no longer written.
 const FORMER_FIELDS: [&str; 2] = ["step", "workload/hold/Paused"];
@@ -132,6 +133,8 @@ fn scenario() -> Records {
         .chain(crate::gang_reservations::records())
         .chain(crate::lifecycle::records())
         .chain(records_of_found_volumes())
+        .chain(records_of_proven_volumes())
+        .chain(records_of_named_machine())
         .chain(records_of_operations())
         .chain(crate::segments::records())
         .chain(crate::sets::records());
@@ -207,6 +210,27 @@ fn records_of_found_volumes() -> Records {
     world.restore(&backup);
     world.run(60.0);
     world.records.retain(|key, _| key.starts_with("kept:found"));
+    world.records
+}
+
+/// Returns the history of a volume whose task has outlasted a restore.
+fn records_of_proven_volumes() -> Records {
+    let mut world = World::running(1, &[resident("/proven", 1)]);
+    world.restore(&world.records.clone());
+    world.run(1.0);
+
+    world.records.retain(|key, _| key.starts_with("history:"));
+    world.records
+}
+
+/// Returns the record of an app that has failed on a machine whose host name is an address.
+fn records_of_named_machine() -> Records {
+    let mut world = World::new(1);
+    world.cluster.agents[0].hostname = "10.0.0.1".to_owned();
+    world.cluster.agents[0].machine_name = Some("worker");
+    world.update("/named", app("/named", 1, json!({"cmd": "crash"})));
+
+    world.records.retain(|key, _| key.contains("named"));
     world.records
 }
 
