@@ -64,8 +64,10 @@ pub(crate) fn print_admitted(
 
     print_text(&format!(
         "\nThe backup gives access to:\n\n{}\n\
-         The master repeats the later removals that a surviving machine knows of. If no machine has \
-         survived, repeat them yourself.\n\
+         The master repeats the later removals that a surviving machine knows of. Users have no \
+         access until then.\n\
+         If no other machine has survived, repeat the removals yourself, and run `mezzo users \
+         admit`.\n\
          All tokens have ended, and newer logins are refused. Newer machines keep their access; \
          `mezzo cluster rm --force ADDRESS` ends it.\n\n",
         table(&rows)

@@ -39,6 +39,9 @@ pub(crate) enum UsersCommand {
         #[arg(long)]
         force: bool,
     },
+    /// Give access to the users of restored masters, if no other machine has survived.
+    #[command(after_help = "First repeat the removals of users and logins since the backup.")]
+    Admit,
 }
 
 #[derive(Debug, clap::Args)]
@@ -173,6 +176,11 @@ pub(crate) async fn users(global: &Global, command: UsersCommand) -> Result<(), 
             check_ci_logins(&client, &name, force).await?;
             client.remove_user(&name).await?;
             note(&format!("user {name} is removed and locked out"));
+            Ok(())
+        }
+        UsersCommand::Admit => {
+            client.admit_users().await?;
+            note("all users and logins in `mezzo users ls` and `mezzo logins ls` have access");
             Ok(())
         }
     }

@@ -154,6 +154,7 @@ pub enum Call {
     RemoveUser {
         name: String,
     },
+    AdmitUsers,
     ListMachines,
     ListAgents {
         machine: String,

@@ -101,6 +101,11 @@ impl Client {
         self.0.call(ADMIN_PATH, &Call::RemoveMachine { name: name.to_owned() }).await
     }
 
+    /// Gives access to the users of a restored backup, without the report of a surviving machine.
+    pub async fn admit_users(&self) -> Result<()> {
+        self.0.call(ADMIN_PATH, &Call::AdmitUsers).await
+    }
+
     /// Refuses the certificates of a machine that is newer than a restored backup, and that
     /// [`machines`](Self::machines) therefore lacks. Fails if no such machine can exist.
     pub async fn lock_out_machine(&self, name: &str) -> Result<()> {

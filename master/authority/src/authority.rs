@@ -97,7 +97,7 @@ impl Authority {
     }
 
     async fn release_users(&self) -> Infallible {
-        while let Err(error) = self.survivors.release_users().await {
+        while let Err(error) = self.survivors.release_after_reports().await {
             tracing::warn!(error = %chain(&error), "could not check for a restore; retrying");
             sleep(RETRY_INTERVAL).await;
         }
@@ -426,6 +426,7 @@ impl Authority {
             Call::RemoveUser { name } => {
                 self.change(|all| Ok(all.remove_user(now(), all.user(&name)?))).await
             }
+            Call::AdmitUsers => self.survivors.release().await.and_then(json),
             Call::RemoveMachine { name } => self.remove_machine(&name).await,
             Call::LockOutMachine { name } => {
                 self.change(|all| Restore::lock_out_newer_machine(now(), all, &name)).await

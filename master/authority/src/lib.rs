@@ -11,7 +11,7 @@
 //! | `evidence`, `resolver` | the check that an address or a name belongs to a machine |
 //! | `reachability` | the check that an agent is not hidden behind NAT |
 //! | `records::restore` | the rules that keep a restore from giving access back, without I/O |
-//! | `seal`, `survivors` | the rosters that surviving machines bring to a restored master |
+//! | `seal`, `survivors`, `reports` | the rosters that surviving machines bring to a restored master |
 //! | `admitted` | the list of users and machines in a backup |
 //! | `store` | loads and commits the records, and publishes the roster |
 //! | `authority` | the API |
@@ -27,6 +27,7 @@ mod moves;
 mod quorum;
 mod reachability;
 mod records;
+mod reports;
 mod resolver;
 mod seal;
 mod store;

@@ -87,3 +87,36 @@ fn restore_from_the_archive_of_keys_readmits_no_one() -> Result<()> {
     ensure!(reset.status.success() && !errors.contains("ERROR"), "{errors}");
     Ok(())
 }
+
+#[test]
+fn operator_admits_the_users_after_the_loss_of_all_machines() -> Result<()> {
+    let mut cluster = JoinedCluster::init(&[])?;
+    let ann = cluster.add_user("ann", ADMIN)?;
+    let bob = cluster.add_user("bob", ADMIN)?;
+    let first = &mut cluster.first;
+    first.script("tar -czf mezzo-keys.tar.gz etc; mezzo log backup backup")?;
+    first.run(&["users", "rm", "ann"])?;
+
+    first.kill();
+    let work_dir = first.master_work_dir();
+    fs::remove_dir_all(&work_dir)?;
+    let report = first.script(&format!(
+        "rm -r etc contexts.yaml; tar -xzf mezzo-keys.tar.gz; \
+         mezzo log restore backup --work-dir {work_dir:?}"
+    ))?;
+    assert_contains(&report, "mezzo users admit");
+    first.start(&["cluster", "init"])?;
+
+    // A machine that joins now knows no more than the backup.
+    let _replacement = cluster.add_agent()?;
+    let first = &cluster.first;
+    let version = url(first, "5050/version");
+    let as_ann = Curl::with_certificate(&ann, Holder::User)?;
+    assert_contains(&as_ann.run(&[&version]), "mezzo users admit");
+
+    first.run(&["users", "rm", "ann"])?;
+    first.run(&["users", "admit"])?;
+    retry("the access of the remaining user", || bob.run(&["ps"]))?;
+    assert_contains(&as_ann.run(&[&version]), REMOVED);
+    Ok(())
+}

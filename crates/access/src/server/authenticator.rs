@@ -367,7 +367,8 @@ fn exclusion_response(exclusion: Exclusion, uses_grpc: bool) -> Response {
             StatusCode::SERVICE_UNAVAILABLE,
             Code::Unavailable,
             "the masters were just restored, and are checking who still has access; try again in a \
-             few seconds",
+             few seconds; if no other machine has survived, root on a master must run `mezzo users \
+             admit`",
         ),
     };
 

@@ -5,7 +5,7 @@
 //! - refuses all tokens from before the restore
 //! - refuses the sessions of users, and the logins that the backup lacks
 //! - repeats the removals that the roster of a surviving machine shows
-//! - holds all users until those machines have connected, or have had the time to connect
+//! - holds all users until such a machine has reported, or an operator admits them
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -60,6 +60,17 @@ impl Restore {
     /// an earlier report has brought back.
     pub(crate) fn needs(&self, version: u64) -> bool {
         self.gap_with(version).is_some()
+    }
+
+    /// Returns whether a leader has issued the roster with this `version` before this restore. The
+    /// rosters of 0.2 have the version 0, and show no removals to a restored master.
+    pub(crate) fn follows(&self, version: u64) -> bool {
+        (1..=self.id).contains(&version)
+    }
+
+    /// Returns whether `records` give access to a user or a CI login.
+    pub(crate) fn has_users(records: &Records) -> bool {
+        !records.users.is_empty() || !records.ci_logins.is_empty()
     }
 
     /// Returns the principals of the daemons for whose rosters the users wait. `own` is the name of
