@@ -3,6 +3,8 @@
 //! A framework or agent can present an id that this master has not issued, if the registry was
 //! restored from an older backup. The master then advances its counter past the number in that id.
 
+use std::time::Duration;
+
 use mezzo_proto::storage::v1::command::Command as CommandKind;
 use mezzo_proto::storage::v1::{Counters, PutCounters};
 use mezzo_types::{AgentId, FrameworkId, Now, Position};
@@ -21,20 +23,43 @@ const SKIPPED_MAX: u64 = 1 << 20;
 /// is reset to a value derived from the clock.
 const CORRUPT_COUNTER_THRESHOLD: u64 = 1 << 62;
 
+/// Age up to which a restore makes a new leader guard unknown ids. An operator starts the master
+/// well within that time.
+const RESTORE_AGE_MAX: Duration = Duration::from_secs(86_400);
+
 /// The cluster's id, and the counters from which new ids are numbered.
 #[derive(Debug, Default)]
 pub(crate) struct Ids {
     counters: Counters,
+    /// Monotonic time until which agents may report frameworks that a restore has lost.
+    reports_due_ns: u64,
 }
 
 impl Ids {
     /// Continues from the registry's counters. A new cluster takes the id of its first leader.
-    pub(crate) fn recover(counters: &Counters, master_id: &str) -> Self {
+    /// Agents return within `return_time`.
+    pub(crate) fn recover(
+        now: Now,
+        counters: &Counters,
+        master_id: &str,
+        return_time: Duration,
+    ) -> Self {
         let mut counters = counters.clone();
         if counters.cluster_id.is_empty() {
             counters.cluster_id = master_id.to_owned();
         }
-        Self { counters }
+
+        // The revision is the time of the restore.
+        let restored_at = Duration::from_micros(counters.restored_revision);
+        let age = Duration::from_millis(unix_millis(now)).saturating_sub(restored_at);
+        let is_restored = counters.restored_revision > 0 && age < RESTORE_AGE_MAX;
+        Self { counters, reports_due_ns: if is_restored { now.plus(return_time) } else { 0 } }
+    }
+
+    /// Returns whether an unknown framework may have tasks on an agent that has not returned since
+    /// a restore.
+    pub(crate) fn awaits_lost_frameworks(&self, now: Now) -> bool {
+        now.mono_ns < self.reports_due_ns
     }
 
     pub(crate) fn cluster_id(&self) -> &str {

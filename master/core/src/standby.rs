@@ -157,10 +157,10 @@ impl Standby {
     pub fn lead(self, now: Now, term: u64, info: v1::MasterInfo) -> Master {
         let Self { mut master, cluster_state } = self;
         master.term = term;
-        master.ids = Ids::recover(&cluster_state.counters, &info.id);
+        let reregister_timeout = master.config.agent_reregister_timeout;
+        master.ids = Ids::recover(now, &cluster_state.counters, &info.id, reregister_timeout);
         master.config.master_info = info;
 
-        let reregister_timeout = master.config.agent_reregister_timeout;
         let frameworks: Vec<FrameworkId> =
             master.frameworks.iter().map(|framework| framework.id().clone()).collect();
         for id in frameworks {

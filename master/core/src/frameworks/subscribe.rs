@@ -79,7 +79,8 @@ impl Master {
             return;
         };
         let info = &subscribe.framework_info;
-        if !self.has_space_for(info, principal.as_deref()) {
+        let is_unproven = principal.is_some() && self.awaits_owner(now, info);
+        if is_unproven || !self.has_space_for(info, principal.as_deref()) {
             // Send no ERROR event, because frameworks treat that event as fatal. They retry after a
             // closed stream.
             self.output.close_stream(stream);
@@ -123,6 +124,14 @@ impl Master {
             Some(generation) if generation < latest => None,
             Some(generation) => Some(generation),
         }
+    }
+
+    /// Returns whether the id may belong to a framework that a restore has lost. Only an agent's
+    /// report names the principal of such a framework, so any caller could take its tasks until
+    /// then.
+    fn awaits_owner(&self, now: Now, info: &v1::FrameworkInfo) -> bool {
+        let is_unknown = |id: &v1::FrameworkId| self.frameworks.get(id.value.as_str()).is_none();
+        self.ids.awaits_lost_frameworks(now) && info.id.as_ref().is_some_and(is_unknown)
     }
 
     /// Returns whether a subscription with this `FrameworkInfo` may proceed, given the free space

@@ -133,6 +133,13 @@ impl Cluster {
         Self::recover(config(), registry, 1, START)
     }
 
+    /// Creates a cluster that was restored from an empty backup `age` ago.
+    pub(crate) fn restored(age: Duration) -> Self {
+        let Self { config, mut registry, now, .. } = Self::new();
+        registry.counters.restored_revision = now.unix_ns as u64 / 1000 - age.as_micros() as u64;
+        Self::recover(config, registry, 1, now)
+    }
+
     /// Creates a cluster with a modified configuration.
     pub(crate) fn with(change: impl FnOnce(&mut Config)) -> Self {
         let mut cluster = Self::new();

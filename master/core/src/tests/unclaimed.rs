@@ -1,5 +1,7 @@
 //! Frameworks that are known only from the reports of agents.
 
+use std::time::Duration;
+
 use mezzo_proto::internal::v1::Register;
 use mezzo_proto::v1;
 use mezzo_types::Principal;
@@ -117,4 +119,39 @@ fn reported_principal_is_published_only_after_a_subscription() {
         assert_eq!(published_owner(&cluster), expected);
         assert_eq!(published_owner(&cluster.fail_over()), expected);
     }
+}
+
+/// Returns whether the subscription succeeds, or `None` if the caller must try again.
+fn subscribes(cluster: &mut Cluster, principal: &str, info: v1::FrameworkInfo) -> Option<bool> {
+    let stream = cluster.subscribe_as(Some(principal), info);
+    let first = cluster.events.get(&stream).and_then(|events| events.first());
+    assert!(first.is_some() || cluster.closed_streams.contains(&stream));
+    first.map(|event| event.subscribed.is_some())
+}
+
+#[test]
+fn framework_that_a_restore_has_lost_goes_only_to_its_reported_principal() {
+    let mut cluster = Cluster::restored(Duration::ZERO);
+    assert_eq!(subscribes(&mut cluster, "eve", info("c-0007")), None);
+    let mut cluster = cluster.fail_over();
+    assert_eq!(subscribes(&mut cluster, "eve", info("c-0007")), None);
+    assert_eq!(subscribes(&mut cluster, "eve", framework_info(true)), Some(true));
+
+    let frameworks =
+        vec![v1::FrameworkInfo { principal: Some("ann".to_owned()), ..info("c-0007") }];
+    let tasks = vec![agent_task("c-0007", &task("db", "", "cpus:0.01"))];
+    report(&mut cluster, 0, Register { frameworks, tasks, ..Register::default() });
+
+    assert_eq!(subscribes(&mut cluster, "eve", info("c-0007")), Some(false));
+    assert_eq!(subscribes(&mut cluster, "ann", info("c-0007")), Some(true));
+}
+
+#[test]
+fn framework_without_tasks_returns_once_the_agents_have_had_their_time() {
+    let mut cluster = Cluster::restored(Duration::ZERO);
+    cluster.advance(config().agent_reregister_timeout);
+    assert_eq!(subscribes(&mut cluster, "ann", info("c-0007")), Some(true));
+
+    let mut cluster = Cluster::restored(Duration::from_secs(2 * 86_400));
+    assert_eq!(subscribes(&mut cluster, "ann", info("c-0007")), Some(true));
 }
