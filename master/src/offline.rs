@@ -9,4 +9,5 @@ pub(crate) mod peers;
 pub(crate) mod recovery;
 pub(crate) mod repair;
 pub(crate) mod restore;
+pub(crate) mod rewind;
 pub(crate) mod store_contents;

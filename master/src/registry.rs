@@ -5,3 +5,4 @@ pub(crate) mod oldest_format;
 pub(crate) mod replica;
 pub(crate) mod standby;
 pub(crate) mod store;
+pub(crate) mod writer;

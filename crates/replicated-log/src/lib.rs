@@ -69,6 +69,6 @@ pub use log::Log;
 pub use membership::MembershipChange;
 pub use queue::{MAX_PAYLOAD_BYTES, MAX_QUEUED, MAX_QUEUED_BYTES};
 pub use records::FAMILIES;
-pub use repair::{begin_after, force_new_group, repair};
+pub use repair::{begin_after, repair};
 pub use status::{Leadership, Peer, Role, Status};
 pub use transport::{Inbox, StateInbox, StateSink, Transport};

@@ -105,27 +105,6 @@ pub fn repair(
     (applied, losses)
 }
 
-/// Turns a member's log into the log of a new single-node group, which commits all its entries. Run
-/// [`repair`] first. The node will lead in a term above `term`, which must exceed any term that the
-/// old group may have reached.
-pub fn force_new_group(
-    state: &mut FamilyContents,
-    entries: &FamilyContents,
-    node_id: u64,
-    term: u64,
-) {
-    let mut hard_state = decode_record::<HardState>(state, HARD_STATE).unwrap_or_default();
-    let base = decode_record::<SnapshotMetadata>(state, BASE).unwrap_or_default();
-
-    hard_state.term = term.max(hard_state.term + 1);
-    // Clear the vote, because it was cast in the old group.
-    hard_state.vote = raft::INVALID_ID;
-
-    let last = entries.keys().next_back().and_then(|key| key.as_slice().try_into().ok());
-    let last = last.map_or(base.index, u64::from_be_bytes);
-    put_single_node_group(state, node_id, hard_state, base, last);
-}
-
 /// Returns the records of a new single-node log without entries, which continues after entry
 /// `index` of term `index_term`. Use it for application state that already includes the entries up
 /// to `index`. The node will lead in a term above `term`.
@@ -319,24 +298,6 @@ mod tests {
         node.campaign().expect("campaigns");
         node.drive(&mut emit).expect("the node should keep running");
         (payloads, term, node.status())
-    }
-
-    #[test]
-    fn forced_new_group_keeps_all_entries() {
-        let (mut state, entries) = member_records();
-        let group = state.get(GROUP).cloned();
-        state.insert([KNOWN_MEMBER, &[1]].concat(), Vec::new());
-
-        force_new_group(&mut state, &entries, 2, 5000);
-        assert!(state.get(GROUP).is_some_and(|new| group.as_ref() != Some(new)));
-        assert!(
-            !state.keys().any(|key| key.starts_with(KNOWN_MEMBER)),
-            "the old members are forgotten"
-        );
-
-        let (payloads, term, status) = start_as_leader(state, entries, 1);
-        assert_eq!((payloads.len(), term), (2, 5001));
-        assert_eq!((status.role, status.voters), (Role::Leader, vec![2]));
     }
 
     #[test]

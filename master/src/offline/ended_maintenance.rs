@@ -1,6 +1,6 @@
-//! Ends the drains and the maintenance that a backup would bring back.
+//! Ends the drains and the maintenance that an earlier state of the cluster would bring back.
 //!
-//! An operator has probably finished that work since the backup, so the machines run tasks again.
+//! An operator has probably finished that work since, so the machines run tasks again.
 //! The restored master would kill those tasks as soon as their agents register.
 
 use std::fmt;
@@ -14,8 +14,9 @@ use prost::Message;
 
 use crate::registry::store::MAINTENANCE_KEY;
 
-/// The machines whose drains or maintenance a restore has ended, printable with `Display`.
-#[derive(Debug, Default)]
+/// The machines whose drains or maintenance a restore or a recovery has ended, printable with
+/// `Display`.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct EndedMaintenance {
     drained: Vec<String>,
     scheduled: Vec<String>,

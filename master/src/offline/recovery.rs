@@ -5,20 +5,23 @@
 //! they may have used are never reused. The raft group gets a new id, so that its former members
 //! are ignored.
 
+use std::collections::BTreeMap;
 use std::fmt;
+use std::mem::take;
 use std::path::{Path, PathBuf};
 
-use mezzo_clock::Clock;
-use mezzo_proto::storage::v1::Counters;
-use mezzo_replicated_log::{FAMILIES, Inspection, force_new_group};
-use mezzo_store::RepairReport;
+use mezzo_master_core::{NEWEST_FORMAT, check_known};
+use mezzo_proto::storage::v1::CommandBatch;
+use mezzo_replicated_log::{Content, FAMILIES, Inspection};
+use mezzo_store::{FamilyContents, RepairReport};
 use prost::Message;
 
-use crate::offline::fresh_ids::FreshIds;
+use crate::offline::ended_maintenance::EndedMaintenance;
 use crate::offline::peers::{StoredMembership, describe_master};
 use crate::offline::repair::RepairedStore;
+use crate::offline::rewind::Rewind;
 use crate::registry::oldest_format::StoreError;
-use crate::registry::store::{APPLIED_KEY, COUNTERS_KEY, MASTERS, META, layout};
+use crate::registry::store::{APPLIED_KEY, META, add_entry, layout};
 
 /// Reason why the recovery failed. The store is unchanged.
 #[derive(Debug, thiserror::Error)]
@@ -40,6 +43,11 @@ pub enum RecoveryError {
          (`mezzo log restore`)"
     )]
     NoClusterId,
+    #[error(
+        "could not read entry {0} of this master's log; use the release that the other masters \
+         had, or another master"
+    )]
+    Entry(u64),
 }
 
 /// Report of a recovery or its dry run, printable with `Display`.
@@ -50,6 +58,7 @@ pub struct Recovery {
     /// Index and term of this master's last log entry.
     last_entry: (u64, u64),
     report: RepairReport,
+    ended_maintenance: EndedMaintenance,
 }
 
 impl Recovery {
@@ -73,32 +82,18 @@ pub fn recover_from_minority(
         return Err(RecoveryError::Alone(work_dir.to_owned()));
     }
 
-    let [state, entries] =
-        FAMILIES.map(|family| salvage.family(family).map(std::mem::take).unwrap_or_default());
-    let mut meta = salvage.family(META).map(std::mem::take).unwrap_or_default();
-    let applied = meta.get(APPLIED_KEY).and_then(|value| value.as_slice().try_into().ok());
-    let log = Inspection::of(&state, &entries, applied.map_or(0, u64::from_be_bytes));
-    if applied.is_none() && log.entries.is_empty() {
-        return Err(RecoveryError::NoData);
+    let mut records = BTreeMap::new();
+    for family in layout().families {
+        records.insert(family, salvage.family(family).map(take).unwrap_or_default());
     }
+    let log = apply_log(&mut records)?;
 
     let last_entry = (log.last(), log.term_of(log.last()).unwrap_or_default());
-    let counters = meta.get(COUNTERS_KEY).map(|value| Counters::decode(value.as_slice()));
-    let Some(Ok(mut counters)) = counters else { return Err(RecoveryError::NoClusterId) };
+    let rewind = Rewind { last_entry, term: log.term, node_id: Some(membership.node_id) };
+    let ended_maintenance = rewind.apply(&mut records).ok_or(RecoveryError::NoClusterId)?;
 
     if accept_loss {
-        let fresh_ids = FreshIds::at(Clock::start().now());
-        fresh_ids.skip(&mut counters);
-        meta.insert(COUNTERS_KEY.to_vec(), counters.encode_to_vec());
-
-        let mut state = state;
-        force_new_group(&mut state, &entries, membership.node_id, fresh_ids.term(log.term));
-        if let Some(masters) = salvage.family(MASTERS) {
-            masters.retain(|key, _| *key == membership.node_id.to_be_bytes());
-        }
-
-        let families = FAMILIES.into_iter().zip([state, entries]).chain([(META, meta)]);
-        for (family, records) in families {
+        for (family, records) in records {
             if let Some(contents) = salvage.family(family) {
                 *contents = records;
             }
@@ -107,12 +102,38 @@ pub fn recover_from_minority(
         report.replaced = Some(old_store_path.map_err(|error| RecoveryError::Store(error.into()))?);
     }
 
-    Ok(Recovery { work_dir: work_dir.to_owned(), membership, last_entry, report })
+    let work_dir = work_dir.to_owned();
+    Ok(Recovery { work_dir, membership, last_entry, report, ended_maintenance })
+}
+
+/// Applies all entries that the master has received, and returns its log. A later replay of these
+/// entries would undo the changes of [`Rewind`].
+fn apply_log(
+    records: &mut BTreeMap<&'static str, FamilyContents>,
+) -> Result<Inspection, RecoveryError> {
+    let applied = records[META].get(APPLIED_KEY).and_then(|value| value.as_slice().try_into().ok());
+    let applied = applied.map(u64::from_be_bytes);
+    let [state, entries] = FAMILIES.map(|family| &records[family]);
+    let log = Inspection::of(state, entries, applied.unwrap_or_default());
+    if applied.is_none() && log.entries.is_empty() {
+        return Err(RecoveryError::NoData);
+    }
+
+    for entry in log.entries.iter().filter(|entry| Some(entry.index) > applied) {
+        let batch = match &entry.content {
+            Content::Payload(payload) => CommandBatch::decode(payload.as_slice()).ok(),
+            _ => Some(CommandBatch::default()),
+        };
+        let batch = batch.filter(|batch| check_known(batch, NEWEST_FORMAT).is_ok());
+        add_entry(records, entry.index, &batch.ok_or(RecoveryError::Entry(entry.index))?);
+    }
+    Ok(log)
 }
 
 impl fmt::Display for Recovery {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { work_dir, membership, last_entry: (index, term), report } = self;
+        let Self { work_dir, membership, last_entry: (index, term), report, ended_maintenance } =
+            self;
         let this_master = describe_master(&(membership.node_id, membership.address.clone()));
         let peers: Vec<String> = membership.peers.iter().map(describe_master).collect();
         let kept: Vec<_> = report.kept.iter().map(|(kind, n)| format!("{n} {kind}")).collect();
@@ -136,12 +157,19 @@ impl fmt::Display for Recovery {
         )?;
         writeln!(
             f,
+            "  consequence: drains and begun maintenance end. In a cluster from `mezzo cluster \
+             init`, all tokens end, and users wait for the report of another machine, or for \
+             `mezzo users admit`"
+        )?;
+        writeln!(
+            f,
             "  next step: delete the other masters' work directories, with the last copies of the lost \
              changes; starting them with their old data would create two clusters"
         )?;
 
         let Some(old_store_path) = &report.replaced else { return Ok(()) };
         let address = membership.address.as_deref().unwrap_or("HOST:PORT");
+        write!(f, "{ended_maintenance}")?;
         writeln!(f, "done; the old store is kept as {}", old_store_path.display())?;
         writeln!(
             f,
@@ -152,5 +180,54 @@ impl fmt::Display for Recovery {
             f,
             "  then, on each other host, with an empty work directory: `mezzo master join {address}`"
         )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use mezzo_proto::storage::v1::{AgentRecord, MasterRecord};
+    use mezzo_proto::v1::{AgentId, AgentInfo, DrainInfo};
+    use mezzo_store::{Batch, Store};
+
+    use super::*;
+    use crate::offline::store_contents::StoreContents;
+    use crate::registry::replica::lead_once;
+    use crate::registry::store::{AGENTS, MASTERS, RegistryStore, store_path};
+
+    /// Gives the master in `work_dir` a peer, a drained agent, and a log that it has not applied.
+    fn make_lagging_member(work_dir: &Path) {
+        let id = Some(AgentId { value: "a".to_owned() });
+        let info = Some(AgentInfo { id, hostname: "m1".to_owned(), ..AgentInfo::default() });
+        let agent =
+            AgentRecord { info, drain_info: Some(DrainInfo::default()), ..AgentRecord::default() };
+        let peer = MasterRecord { node_id: 2, ..MasterRecord::default() };
+
+        // Without the raft configuration, the registry names the members.
+        let batch = Batch::new()
+            .put(AGENTS, "a", agent.encode_to_vec())
+            .put(MASTERS, 2_u64.to_be_bytes(), peer.encode_to_vec())
+            .put(META, APPLIED_KEY, 1_u64.to_be_bytes())
+            .delete(FAMILIES[0], "conf_state");
+        Store::open(store_path(work_dir), &layout()).unwrap().write_and_sync(batch).unwrap();
+    }
+
+    #[tokio::test]
+    async fn lagging_master_repeats_no_drain_and_reuses_no_id() {
+        let work = tempfile::tempdir().unwrap();
+        let before = lead_once(RegistryStore::open(work.path()).unwrap()).await;
+        make_lagging_member(work.path());
+
+        let report = recover_from_minority(work.path(), true).unwrap().to_string();
+        assert_eq!(StoreContents::read(work.path()).unwrap().faults(), Vec::<String>::new());
+        let after = lead_once(RegistryStore::open(work.path()).unwrap()).await;
+
+        assert_eq!(after.counters.cluster_id, before.counters.cluster_id);
+        assert!(after.counters.restored_revision > 0 && after.counters.next_agent > 1000);
+        assert_eq!(Vec::from_iter(after.masters.keys().copied()), [1]);
+        assert_eq!(
+            Vec::from_iter(after.agents.values().map(|it| it.drain_info.is_some())),
+            [false]
+        );
+        assert!(report.contains("mezzo reactivate m1"), "{report}");
     }
 }

@@ -8,23 +8,19 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
-use mezzo_clock::Clock;
 use mezzo_master_authority::{Admitted, AuthorityError, ENROLLMENT_NAMESPACE, ENROLLMENT_OWNER};
 use mezzo_master_core::{OLDEST_RELEASE, TooOld};
 use mezzo_master_secrets::{KeyFileError, MasterKey, check_key};
 use mezzo_master_state::State;
-use mezzo_proto::storage::v1::{Counters, StateRecord};
-use mezzo_replicated_log::{FAMILIES, begin_after};
+use mezzo_proto::storage::v1::StateRecord;
 use mezzo_store::{Batch, OpenError, Store, WriteError};
 use prost::Message;
 
 use crate::offline::backup::{Backup, BackupFileError, BackupHeader};
 use crate::offline::ended_maintenance::EndedMaintenance;
-use crate::offline::fresh_ids::FreshIds;
+use crate::offline::rewind::Rewind;
 use crate::registry::oldest_format::check_record;
-use crate::registry::store::{
-    AGENTS, COUNTERS_KEY, FORMAT_KEY, MASTERS, META, STATE, layout, store_path,
-};
+use crate::registry::store::{FORMAT_KEY, META, STATE, layout, store_path};
 
 /// Temporary name of the store, so that a master cannot start from a partial restore.
 const UNFINISHED_STORE: &str = "store.unfinished";
@@ -118,25 +114,9 @@ pub fn restore(
         fs::remove_dir_all(&unfinished_dir).map_err(file_error(&unfinished_dir))?;
     }
 
-    let now = Clock::start().now();
-    let mut ended_maintenance = EndedMaintenance::default();
-    ended_maintenance.end_drains(records.entry(AGENTS).or_default());
-    ended_maintenance.end_windows(records.entry(META).or_default(), now);
-
-    let fresh_ids = FreshIds::at(now);
-    let meta = records.entry(META).or_default();
-    let counters = meta.get(COUNTERS_KEY).map(|value| Counters::decode(value.as_slice()));
-    let Some(Ok(mut counters)) = counters else { return Err(RestoreError::NoClusterId) };
-    fresh_ids.skip(&mut counters);
-    counters.next_master += 1;
-    let node_id = counters.next_master;
-    meta.insert(COUNTERS_KEY.to_vec(), counters.encode_to_vec());
-
-    // Drop the records of the old cluster's masters. The restored master adds its own record when
-    // it becomes the leader.
-    records.entry(MASTERS).or_default().clear();
-    let log = begin_after(header.index, header.term, node_id, fresh_ids.term(header.term));
-    records.insert(FAMILIES[0], log);
+    let rewind =
+        Rewind { last_entry: (header.index, header.term), term: header.term, node_id: None };
+    let ended_maintenance = rewind.apply(&mut records).ok_or(RestoreError::NoClusterId)?;
 
     let store = Store::open(&unfinished_dir, &layout()).map_err(RestoreError::Open)?;
     let mut batch = Batch::new();
@@ -178,7 +158,7 @@ fn check_key_file(state: &State, key_file: &Path) -> Result<(), RestoreError> {
 #[cfg(test)]
 mod tests {
     use mezzo_proto::storage::v1::command::Command as Kind;
-    use mezzo_proto::storage::v1::{Command, CommandBatch, PutCounters, PutWeights};
+    use mezzo_proto::storage::v1::{Command, CommandBatch, Counters, PutCounters, PutWeights};
     use mezzo_proto::v1::WeightInfo;
 
     use super::*;

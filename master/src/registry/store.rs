@@ -16,6 +16,7 @@ use mezzo_store::{Batch, Layout, OpenError, ReadError, Store, WriteError};
 use prost::Message;
 
 use crate::registry::keys;
+use crate::registry::writer::Writer;
 
 /// Key: agent id. Value: `AgentRecord`.
 pub(crate) const AGENTS: &str = "agents";
@@ -216,10 +217,7 @@ impl RegistryStore {
     /// [`Registry::apply`] and is idempotent.
     pub(crate) fn apply(&self, index: u64, entry: &CommandBatch) -> Result<(), RegistryError> {
         let mut batch = Batch::new();
-        for kind in entry.commands.iter().filter_map(|command| command.command.as_ref()) {
-            add_command(&mut batch, kind);
-        }
-        batch.add_put(META, APPLIED_KEY, index.to_be_bytes());
+        add_entry(&mut batch, index, entry);
         self.store.write_derived(batch).map_err(RegistryError::Write)
     }
 }
@@ -240,16 +238,24 @@ pub(crate) fn stored_counters(store: &Store) -> Counters {
     Counters::decode(counters.as_slice()).unwrap_or_default()
 }
 
-fn add_placement(batch: &mut Batch, placement: &Placement) {
+/// Adds the changes of the log entry with this `index`, and marks that entry as applied.
+pub(crate) fn add_entry(batch: &mut impl Writer, index: u64, entry: &CommandBatch) {
+    for kind in entry.commands.iter().filter_map(|command| command.command.as_ref()) {
+        add_command(batch, kind);
+    }
+    batch.add_put(META, APPLIED_KEY, index.to_be_bytes().to_vec());
+}
+
+fn add_placement(batch: &mut impl Writer, placement: &Placement) {
     let key = placement_key(&placement.framework_id, &placement.task_id);
     batch.add_put(PLACEMENTS, key, placement.encode_to_vec());
 }
 
-fn add_operation(batch: &mut Batch, operation: &OperationPlacement) {
+fn add_operation(batch: &mut impl Writer, operation: &OperationPlacement) {
     batch.add_put(OPERATIONS, operation.operation_uuid.clone(), operation.encode_to_vec());
 }
 
-fn add_command(batch: &mut Batch, kind: &Kind) {
+fn add_command(batch: &mut impl Writer, kind: &Kind) {
     match kind {
         Kind::PutAgent(put) => {
             let Some(agent) = &put.agent else { return };

@@ -57,6 +57,7 @@ mod queue;
 mod registry {
     pub(crate) mod keys;
     pub(crate) mod store;
+    pub(crate) mod writer;
 }
 pub mod resizes;
 mod rng;
