@@ -2,17 +2,18 @@
 //!
 //! The backup lacks newer tasks and names, and lists addresses that other roles may have by now.
 //! For a machine that has not reported its tasks yet, the agent therefore believes only its own
-//! entries. Afterwards, a kept backend stays while its address belongs to the same role.
+//! entries. Afterwards, a kept backend stays while its address or its host port belongs to the
+//! same role.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::{swap, take};
 use std::time::Duration;
 
 use mezzo_agent_network::RoleUpdate;
-use mezzo_proto::internal::v1::{RoleAddresses, StableAddress, WatchResponse};
+use mezzo_proto::internal::v1::{Backend, RoleAddresses, StableAddress, WatchResponse};
 use mezzo_types::REPORTED_SUBNETS;
 
-use super::kept_address::KeptAddress;
+use super::kept_address::{KeptAddress, Place, hosts};
 use super::reported_machines::ReportedMachines;
 use super::restore::Restore;
 
@@ -171,12 +172,21 @@ impl Recovery {
             holders.extend(entry.names.iter().map(|name| (name.as_str(), entry.address)));
         }
 
+        let lacks = |key: &str, item: u32| {
+            self.listed_roles.get(key).is_some_and(|listed| !listed.contains(&item))
+        };
+        let reported = self.listed_roles.get(REPORTED_SUBNETS);
+        let has_ended = |key: &str, task: Place| match task {
+            Place::Own(address) => self.machines.covers(address) && lacks(key, address),
+            // The masters store no host ports, so each leader needs the machine's report.
+            Place::HostPort { host, port } => {
+                (is_overdue || reported.is_some_and(|all| all.contains(&host))) && lacks(key, port)
+            }
+        };
+
         for (&address, kept) in &mut self.kept {
             let before = kept.clone();
-            kept.drop_ended(|role, task| {
-                !self.machines.covers(task)
-                    || self.listed_roles.get(role).is_none_or(|listed| listed.contains(&task))
-            });
+            kept.drop_ended(|key, task| !has_ended(key, task));
             kept.drop_moved(|name| holders.get(name).is_some_and(|holder| *holder != address));
             if let Some(listed) = self.listed.get(&address) {
                 kept.drop_listed(&covered_part(listed, &self.machines), is_overdue);
@@ -195,7 +205,7 @@ impl Recovery {
         if let Some(kept) = self.kept.get(&address) {
             let entry =
                 merged.get_or_insert_with(|| StableAddress { address, ..Default::default() });
-            kept.add_to(entry, |task| self.machines.covers(task));
+            kept.add_to(entry, |task| self.machines.covers_place(task));
         }
 
         for list in merged.iter_mut().flat_map(|entry| &mut entry.ports) {
@@ -209,10 +219,13 @@ impl Recovery {
 
 /// Returns an entry without the backends that the masters know only from their backup.
 fn covered_part(entry: &StableAddress, machines: &ReportedMachines) -> StableAddress {
+    let hosts = hosts(&entry.roles);
+    let is_covered = |it: &Backend| machines.covers_place(Place::of(&hosts, it.address, it.port));
+
     let mut entry = entry.clone();
     for list in &mut entry.ports {
-        list.backends.retain(|backend| machines.covers(backend.address));
-        list.unconfirmed.retain(|backend| machines.covers(backend.address));
+        list.backends.retain(is_covered);
+        list.unconfirmed.retain(is_covered);
     }
     entry
 }

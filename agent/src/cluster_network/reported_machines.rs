@@ -7,9 +7,11 @@ use mezzo_agent_network::Ipv4Net;
 use mezzo_proto::internal::v1::WatchResponse;
 use mezzo_types::{ClusterRange, REPORTED_SUBNETS};
 
+use super::kept_address::Place;
+
 const SUBNET_MASK: u32 = u32::MAX << (32 - ClusterRange::SUBNET_PREFIX_LEN);
 
-/// Identifies a machine by the first address of its subnet.
+/// Identifies a machine by the first address of its subnet, and for host ports by its own address.
 #[derive(Debug, Default)]
 pub(super) struct ReportedMachines {
     /// The machines that have reported their tasks since the restore, or were removed.
@@ -64,6 +66,14 @@ impl ReportedMachines {
         self.reported.contains(&subnet)
             || (self.is_network_on && !is_in_subnet)
             || (self.is_overdue && !self.peers.contains(&subnet))
+    }
+
+    /// Returns whether the masters' word on a backend is newer than their backup.
+    pub(super) fn covers_place(&self, place: Place) -> bool {
+        match place {
+            Place::Own(address) => self.covers(address),
+            Place::HostPort { host, .. } => self.reported.contains(&host),
+        }
     }
 
     pub(super) fn covers_all(&self) -> bool {

@@ -19,7 +19,8 @@ pub(super) struct Restore {
     pub(super) revision: Option<u64>,
     /// True until the masters know all that the agent knew.
     pub(super) is_recovering: bool,
-    /// The first address of each subnet whose tasks the masters have learned since the restore.
+    /// The machines whose tasks the masters have learned since the restore: their own addresses,
+    /// and the first addresses of their subnets.
     pub(super) reported: BTreeSet<u32>,
     pub(super) kept: BTreeMap<u32, KeptAddress>,
 }
@@ -44,6 +45,9 @@ impl Restore {
         }
 
         // The agent must follow the roles of the kept tasks, and the master limits their number.
+        // An entry with many hosts must not displace the small entries.
+        let mut known = Vec::from_iter(known);
+        known.sort_by_key(|entry| entry.roles.len());
         let mut roles = BTreeSet::new();
         for entry in known {
             let added = entry.roles.iter().filter(|role| !roles.contains(role)).count();

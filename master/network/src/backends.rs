@@ -7,7 +7,9 @@ use mezzo_master_core::Standing;
 use mezzo_master_state::cluster_names::{ALIASES_MAX, literal_address};
 use mezzo_master_state::{CANDIDATES_MAX, Candidates, INSTANCES_MAX};
 use mezzo_proto::internal::v1::{Backend, Instance, PortBackends, StableAddress};
-use mezzo_types::{SEGMENT_NAMES_MAX, STABLE_BACKENDS_MAX, STABLE_PORTS_MAX, segment_name_key};
+use mezzo_types::{
+    FOLLOWED_ROLES_MAX, SEGMENT_NAMES_MAX, STABLE_BACKENDS_MAX, STABLE_PORTS_MAX, segment_name_key,
+};
 
 use crate::claims::Claim;
 use crate::cluster::TaskKey;
@@ -43,19 +45,23 @@ pub(crate) fn stable_address(
     endpoints: &Endpoints,
 ) -> StableAddress {
     let mut by_port = BTreeMap::<u32, Targets>::new();
+    let mut roles = BTreeSet::new();
     for claim in claims {
-        let tasks = claim.published.task_ids.iter();
-        let running = tasks.filter_map(|id| endpoints.get(&claim.task_key(id)));
-        // The other ports of a host belong to other tasks.
-        for endpoint in running.filter(|endpoint| endpoint.is_own) {
-            by_port.entry(ANY_PORT).or_default().insert(endpoint, ANY_PORT);
+        for task in claim.published.task_ids.iter().map(|id| claim.task_key(id)) {
+            // The other ports of a host belong to other tasks.
+            if let Some(endpoint) = endpoints.get(&task).filter(|endpoint| endpoint.is_own) {
+                by_port.entry(ANY_PORT).or_default().insert(endpoint, ANY_PORT);
+                roles.extend(endpoints.role(&task));
+            }
         }
 
         for port in &claim.published.ports {
             let targets = by_port.entry(port.number).or_default();
             for backend in &port.backends {
-                if let Some(endpoint) = endpoints.get(&claim.task_key(&backend.task_id)) {
+                let task = claim.task_key(&backend.task_id);
+                if let Some(endpoint) = endpoints.get(&task) {
                     targets.insert(endpoint, backend.port);
+                    roles.extend(endpoints.role(&task));
                 }
             }
         }
@@ -65,9 +71,8 @@ pub(crate) fn stable_address(
     let ports =
         by_port.into_iter().take(entries_max).map(|(port, targets)| targets.into_backends(port));
 
-    let tasks = claims.iter().flat_map(|claim| claim.tasks());
-    let roles = BTreeSet::from_iter(tasks.filter_map(|task| endpoints.role(&task)));
-    let roles = roles.into_iter().map(str::to_owned).collect();
+    // No agent follows more roles.
+    let roles = roles.into_iter().take(FOLLOWED_ROLES_MAX).map(str::to_owned).collect();
 
     let mut entry =
         StableAddress { address, ports: ports.collect(), roles, ..StableAddress::default() };

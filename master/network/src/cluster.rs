@@ -16,6 +16,9 @@ pub trait Cluster {
 
     /// Returns a task that has not completed.
     fn task(&self, framework: &FrameworkId, id: &TaskId) -> Option<TaskLocation<'_>>;
+
+    /// Returns all such tasks of an agent.
+    fn tasks_on(&self, agent: &AgentId) -> Vec<(FrameworkId, TaskId)>;
 }
 
 impl Cluster for Master {
@@ -29,5 +32,9 @@ impl Cluster for Master {
 
     fn task(&self, framework: &FrameworkId, id: &TaskId) -> Option<TaskLocation<'_>> {
         self.locate_task(framework, id)
+    }
+
+    fn tasks_on(&self, agent: &AgentId) -> Vec<TaskKey> {
+        Master::tasks_on(self, agent).cloned().collect()
     }
 }

@@ -21,6 +21,7 @@ use mezzo_types::{
 
 use crate::claims::Claims;
 use crate::cluster::TaskKey;
+use crate::host_ports::host_key;
 use crate::subnets::Subnets;
 use crate::{Cluster, NetworkChange};
 
@@ -31,6 +32,13 @@ pub(crate) struct Endpoint {
     /// False if `address` belongs to the task's host.
     pub(crate) is_own: bool,
     pub(crate) standing: Standing,
+}
+
+impl Endpoint {
+    /// Returns the key under which agents can follow this endpoint of a task of `role`.
+    fn listed_under(self, role: &str) -> String {
+        if self.is_own { role.to_owned() } else { host_key(role, self.address) }
+    }
 }
 
 /// A role or the key of a segment, and the address of one of its tasks.
@@ -56,7 +64,7 @@ struct FollowedTask {
     agent: AgentId,
     /// `None` unless the task runs.
     endpoint: Option<Endpoint>,
-    /// `None` unless the task runs on the cluster network.
+    /// See [`Endpoints::role`].
     role: Option<String>,
 }
 
@@ -113,7 +121,7 @@ impl Endpoints {
         self.addresses.contains_key(task)
     }
 
-    /// Returns the role of a running task on the cluster network.
+    /// Returns the role of a running task on the cluster network, or else its [`host_key`].
     pub(crate) fn role(&self, task: &TaskKey) -> Option<&str> {
         self.followed.get(task)?.role.as_deref()
     }
@@ -179,7 +187,7 @@ impl Endpoints {
                 if is_followed {
                     let own = trusted.as_ref().map(|trusted| trusted.address);
                     let endpoint = endpoint(&task, own);
-                    let role = endpoint.and(own).map(|_| task.role.to_owned());
+                    let role = endpoint.map(|endpoint| endpoint.listed_under(task.role));
                     let agent = task.agent.clone();
                     self.followed.insert(key.clone(), FollowedTask { agent, endpoint, role });
                     self.by_agent.insert((task.agent.clone(), key.clone()));

@@ -20,6 +20,7 @@
 //! | `claims` | the index of published cluster names |
 //! | `endpoints` | the addresses and the liveness of tasks |
 //! | `backends` | the tasks behind a name |
+//! | `host_ports` | the ports of the tasks that have outlived the masters |
 //! | `tables` | all of these for one version of the settings |
 //! | `feed` | the committed changes, which each agent's stream reads at its own pace |
 
@@ -29,6 +30,7 @@ mod cluster;
 mod endpoints;
 mod error;
 mod feed;
+mod host_ports;
 mod members;
 mod network;
 mod paths;

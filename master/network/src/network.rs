@@ -19,6 +19,7 @@ use mezzo_types::{AgentId, REPORTED_SUBNETS};
 
 use crate::cluster::TaskKey;
 use crate::error::SubnetProblem;
+use crate::host_ports::HostPorts;
 use crate::members::Members;
 use crate::paths::{Paths, Witness};
 use crate::tables::Tables;
@@ -38,6 +39,7 @@ pub enum NetworkChange {
     Address(u32, Option<StableAddress>),
     RoleAddress {
         /// A role, the [key](mezzo_types::segment_keys) of a segment, or [`REPORTED_SUBNETS`].
+        /// Under the key of a role and a host, `address` is a host port.
         role: String,
         address: u32,
         exists: bool,
@@ -52,6 +54,8 @@ pub struct Network {
     tables: Option<Tables>,
     members: Members,
     paths: Paths,
+    /// Empty unless the masters were restored.
+    host_ports: HostPorts,
     stale_agents: BTreeSet<AgentId>,
     /// The changes from stored records, until the next refresh returns them.
     changes: Vec<NetworkChange>,
@@ -111,6 +115,7 @@ impl Network {
 
     /// Follows the core's agents, frameworks and tasks.
     pub fn observe(&mut self, change: &ViewChange) {
+        self.host_ports.observe(change);
         if let Some(agent) = change.agent_id() {
             if self.tables.is_some() || self.members.get(&agent).is_some() {
                 self.stale_agents.insert(agent);
@@ -207,8 +212,19 @@ impl Network {
                 self.stale_agents.extend(affected);
                 tables.endpoints.mark_agent(&agent);
                 if restored_revision > 0 && member.is_some() {
-                    reported.extend(tables.subnets.of(&agent));
+                    reported.extend(tables.subnets.of(&agent).map(|subnet| subnet.network()));
                 }
+            }
+
+            match cluster.agent(&agent) {
+                Some(identity) if restored_revision > 0 && member.is_some() => {
+                    self.host_ports.add_agent(cluster, &agent, &mut changes);
+                    if let Some(IpAddr::V4(host)) = identity.address {
+                        reported.push(host);
+                    }
+                }
+                Some(_) => {}
+                None => self.host_ports.remove_agent(&agent),
             }
 
             let witness = self.witness(cluster, &agent);
@@ -224,10 +240,12 @@ impl Network {
             tables.refresh(records, zones, cluster, changed_names, &mut changes);
         }
 
-        // Agents believe the addresses in a reported subnet, so these addresses must come first.
-        changes.extend(reported.into_iter().map(|subnet| NetworkChange::RoleAddress {
+        self.host_ports.refresh(cluster, &mut changes);
+
+        // Agents believe the entries of a reported subnet or host, so the entries must come first.
+        changes.extend(reported.into_iter().map(|address| NetworkChange::RoleAddress {
             role: REPORTED_SUBNETS.to_owned(),
-            address: subnet.network().to_bits(),
+            address: address.to_bits(),
             exists: true,
         }));
         changes

@@ -130,6 +130,29 @@ fn drops_backend_whose_address_has_left_its_role() {
 }
 
 #[test]
+fn keeps_a_host_port_until_its_task_ends_or_its_machine_is_lost() {
+    const KEY: &str = "shop 192.0.2.1";
+    const HOST: u32 = 0xc000_0201;
+    let mut known = StableAddress { roles: vec![KEY.to_owned()], ..entry(WEB, &["vip"], &[HOST]) };
+    known.ports[0].backends[0].port = 31_000;
+    let ports = |reported: &[u32], ports: &[u32]| {
+        let mut response = news(reported, &[], &[]);
+        response.roles.push(role(KEY, ports));
+        response
+    };
+
+    let mut agent = Agent::restored(&[known], &[], ports(&[], &[]));
+    agent.receive(ports(&[HOST], &[31_000]));
+    let mut after_failover = Agent::resumed(agent.record.clone(), &[], ports(&[], &[]));
+    assert_eq!((agent.backends(WEB), after_failover.backends(WEB)), (vec![HOST], vec![HOST]));
+
+    agent.receive(ports(&[HOST], &[]));
+    after_failover.is_overdue = true;
+    after_failover.receive(WatchResponse::default());
+    assert!(agent.addresses.is_empty() && after_failover.addresses.is_empty());
+}
+
+#[test]
 fn filters_ignore_the_backup_until_a_machine_reports() {
     let backup = news(&[], &[A + 2, B + 2], &[]);
     let mut agent = Agent::restored(&[], &[A + 5, B + 5], backup);

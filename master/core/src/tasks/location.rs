@@ -71,6 +71,11 @@ impl Master {
         })
     }
 
+    /// Returns the tasks of an agent that have not completed.
+    pub fn tasks_on(&self, agent: &AgentId) -> impl Iterator<Item = &(FrameworkId, TaskId)> {
+        self.agents.get(agent).into_iter().flat_map(|agent| agent.tasks())
+    }
+
     /// Returns whether agents have yet to report their tasks after a failover.
     pub fn awaits_task_reports(&self) -> bool {
         !self.agents.recovered().is_empty() || !self.descriptions.is_empty()

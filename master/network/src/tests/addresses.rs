@@ -86,9 +86,29 @@ fn restored_leader_names_the_subnets_that_have_reported() {
 
     let request = WatchRequest { keeps_isolation: true, ..WatchRequest::default() };
     world.join_with("a", Agent::on(1), request);
-    assert_eq!(world.addresses_under(mezzo_types::REPORTED_SUBNETS), ["10.0.0.0"]);
+    assert_eq!(world.addresses_under(mezzo_types::REPORTED_SUBNETS), ["10.0.0.0", "192.0.2.1"]);
     assert_eq!(world.memberships["a"].restored_revision, 7);
     assert!(world.details().machines[0].problem.contains("--default-policy own-role"));
+}
+
+#[test]
+fn restored_leader_lists_the_host_ports_of_surviving_tasks_until_they_end() {
+    const KEY: &str = "shop 192.0.2.2";
+    let world = &mut database();
+    world.set_task("web", Some(Task::on_host("b").with_port(80)));
+    world.publish("web", [vip("web.mezzo.internal", "web", 80)]);
+    assert_eq!(world.entry("web.mezzo.internal").unwrap().roles, [KEY]);
+    assert!(world.addresses_under(KEY).is_empty());
+
+    world.publish("web", []);
+    world.counters.restored_revision = 7;
+    world.fail_over();
+    world.join("b", 2);
+    world.set_task("later", Some(Task::on_host("b").with_port(81)));
+    assert_eq!(world.addresses_under(KEY), [text(80)]);
+
+    world.set_task("web", None);
+    assert!(world.addresses_under(KEY).is_empty());
 }
 
 #[test]

@@ -13,7 +13,6 @@ use crate::Cluster;
 pub(super) struct Machines {
     pub(super) agents: BTreeMap<AgentId, Agent>,
     pub(super) tasks: BTreeMap<TaskId, Task>,
-    resources: Resources,
 }
 
 #[derive(Clone)]
@@ -50,12 +49,18 @@ pub(super) struct Task {
     state: TaskState,
     pub(super) networks: Vec<NetworkInfo>,
     is_described: bool,
+    resources: Resources,
 }
 
 impl Task {
     pub(super) fn on_host(agent: &str) -> Self {
         let state = TaskState::TaskRunning;
-        Self { agent: agent.into(), state, networks: Vec::new(), is_described: true }
+        let resources = Resources::default();
+        Self { agent: agent.into(), state, networks: Vec::new(), is_described: true, resources }
+    }
+
+    pub(super) fn with_port(self, port: u16) -> Self {
+        Self { resources: format!("ports:[{port}-{port}]").parse().unwrap(), ..self }
     }
 
     pub(super) fn at(agent: &str, address: &str) -> Self {
@@ -136,8 +141,13 @@ impl Cluster for Machines {
             agent: &task.agent,
             agent_address: Some(agent.address.into()),
             networks: &task.networks,
-            resources: &self.resources,
+            resources: &task.resources,
             role: "shop",
         })
+    }
+
+    fn tasks_on(&self, agent: &AgentId) -> Vec<(FrameworkId, TaskId)> {
+        let own = self.tasks.iter().filter(|(_, task)| task.agent == *agent);
+        own.map(|(id, _)| (super::APPS.into(), id.clone())).collect()
     }
 }
