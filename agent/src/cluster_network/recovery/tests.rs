@@ -1,3 +1,5 @@
+mod properties;
+
 use std::time::SystemTime;
 
 use mezzo_proto::internal::v1::{Backend, Membership, Peer, PortBackends};
