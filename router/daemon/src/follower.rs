@@ -70,7 +70,7 @@ struct Stream<'a> {
     leader: &'a Leader,
     /// `None` if the leader sends no certificates.
     feed: Option<CertificateFeed>,
-    /// The leader's certificates, if the router has refused any of them.
+    /// The leader's certificates, if the router has refused or postponed any of them.
     refused: Option<CertificateSet>,
 }
 
@@ -85,7 +85,7 @@ impl<'a> Stream<'a> {
             self.apply(serde_json::from_str(event).map_err(|_| FollowError::InvalidEvent)?);
         } else if line == CONFIRMATION {
             self.node.router.confirm();
-            // A router whose clock is behind refuses a new certificate only for a while.
+            // A clock that is behind, or a held app, delays a new certificate only for a while.
             if let Some(certificates) = self.refused.take() {
                 self.install(certificates);
             }
@@ -128,9 +128,15 @@ impl<'a> Stream<'a> {
     }
 
     fn install(&mut self, next: CertificateSet) {
-        let Node { certificates, router, store, .. } = self.node;
+        let Node { certificates, router, routes, store, .. } = self.node;
         let before = certificates.served();
-        let is_accepted = certificates.install(router, next.clone());
+
+        // The leader does not know the owners of these hosts, so any team could set a certificate.
+        let mut allowed = next.clone();
+        allowed.keep_hosts(&before, &routes.lock().table.inherited_hosts());
+        let is_whole = allowed == next;
+
+        let is_accepted = certificates.install(router, allowed) && is_whole;
         self.refused = (!is_accepted).then_some(next);
         if certificates.served() != before {
             store.mark_outdated();

@@ -328,6 +328,7 @@ mod tests {
         };
         assert!(!reaches_tls(&routes));
         assert_eq!(routes.table.problems().count(), 3);
+        assert_eq!(routes.table.inherited_hosts(), ["web.test"]);
 
         routes.apply(&Update::Removed { id: "/shop/web".into() });
         assert!(reaches_tls(&routes));

@@ -116,6 +116,18 @@ impl CertificateSet {
         updates
     }
 
+    /// Gives the `hosts` the certificates that they have in `served`, if any.
+    pub fn keep_hosts(&mut self, served: &CertificateSet, hosts: &[String]) {
+        for host in hosts {
+            if let Some(id) = served.hosts.get(host)
+                && let Some(pem) = served.certificates.get(id)
+            {
+                self.hosts.insert(host.clone(), id.clone());
+                self.certificates.insert(id.clone(), pem.clone());
+            }
+        }
+    }
+
     fn add_missing_hosts(&mut self, served: &CertificateSet) {
         for (host, id) in &served.hosts {
             if !self.hosts.contains_key(host)
@@ -205,6 +217,17 @@ mod tests {
         assert_eq!(new.updates_since(&old).len(), 4);
         assert_eq!(transfer(&old, &new), Some(new));
         assert!(!format!("{old:?}").contains("key of"));
+    }
+
+    #[test]
+    fn kept_host_ignores_a_certificate_with_another_or_the_same_id() {
+        let old = set_of(&[("a", "1"), ("b", "2"), ("c", "3")]);
+        let mut new = set_of(&[("a", "4"), ("b", "2"), ("c", "5")]);
+        new.certificates.insert("2".to_owned(), "another key".to_owned().into());
+
+        new.keep_hosts(&old, &["a", "b", "unknown"].map(String::from));
+        assert_eq!([new.pem("a"), new.pem("b")], [old.pem("a"), old.pem("b")]);
+        assert_ne!(new.pem("c"), old.pem("c"));
     }
 
     #[test]

@@ -226,6 +226,15 @@ impl Table {
         self.unreached.clone()
     }
 
+    /// Returns the hosts of the routes that the leader does not know.
+    pub(crate) fn inherited_hosts(&self) -> Vec<String> {
+        let hosts = self.heirs.keys().filter_map(|claim| match claim {
+            RouteKey::Http { host, .. } => Some(host.clone()),
+            RouteKey::Tcp { .. } | RouteKey::Tls { .. } => None,
+        });
+        hosts.collect()
+    }
+
     pub(crate) fn needs_certificates(&self) -> bool {
         self.apps.values().flat_map(|app| &app.rules).any(|rule| rule.protocol.uses_tls())
     }
