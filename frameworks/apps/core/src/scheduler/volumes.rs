@@ -224,8 +224,14 @@ impl Scheduler {
         let kept = self.cx.kept.get(id);
         let volumes =
             kept.cloned().or_else(|| self.workloads.instance(id).map(KeptReservation::of));
-        let volumes = volumes.ok_or_else(|| Error::UnknownInstance(id.clone()))?;
+        let mut volumes = volumes.ok_or_else(|| Error::UnknownInstance(id.clone()))?;
         let key = volumes.key();
+
+        // An agent that joins again keeps its volumes, but gets a new id.
+        let holder = volumes.volume_ids().find_map(|volume| listing.holder(&volume));
+        if let Some(agent) = holder {
+            volumes.agent.id = agent.clone();
+        }
 
         if let Some(contest) = self.contests(&id.app).iter().find(|contest| contest.contains(id)) {
             check_agent(&key, &volumes.agent, contest.agents(), listing, &self.cx)?;

@@ -7,7 +7,7 @@ use mezzo_proto::v1::master::response::GetAgents;
 use mezzo_toolkit::ListedAgent;
 use mezzo_types::AgentId;
 
-use crate::Quotas;
+use crate::{Quotas, VolumeId};
 
 /// The master's agents and quotas at one moment.
 #[derive(Debug)]
@@ -53,6 +53,14 @@ impl Listing {
     /// Returns whether an agent is neither registered nor expected to return.
     pub(crate) fn has_left(&self, id: &AgentId) -> bool {
         self.position(id).is_none() && !self.is_absent(id)
+    }
+
+    /// Returns the registered agent that has a volume.
+    pub(crate) fn holder(&self, volume: &VolumeId) -> Option<&AgentId> {
+        let holder = self.agents.iter().find(|agent| {
+            agent.total.iter().any(|resource| resource.persistence_id() == Some(volume.as_str()))
+        });
+        holder.map(|agent| &agent.id)
     }
 
     pub(super) fn position(&self, id: &AgentId) -> Option<usize> {

@@ -212,6 +212,23 @@ fn instance_waits_for_a_choice_if_the_backup_of_the_masters_lacks_the_end_of_its
 }
 
 #[test]
+fn user_can_choose_the_volumes_of_an_agent_that_has_a_new_id() {
+    let mut world = database();
+    let backup = world.records.clone();
+    succeed(&mut world, move_db());
+    let moved = world.volumes(DB);
+    restore_without_task(&mut world, &backup);
+    adopt(&mut world);
+
+    world.cluster.rejoin(moved[0].0);
+    world.run(30.0);
+    choose(&mut world, &moved[0].1).unwrap();
+    world.run(60.0);
+
+    assert_eq!(world.volumes(DB), moved);
+}
+
+#[test]
 fn stopped_app_resumes_without_adoption_but_not_on_contested_volumes() {
     let mut world = database();
     world.update(DB, json!({"instances": 0}));
