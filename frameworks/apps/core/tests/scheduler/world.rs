@@ -532,6 +532,7 @@ impl World {
         for copy in Vec::from_iter(self.disks.copies().cloned()) {
             let Some(key) = self.current_name(&copy) else { continue };
             let former = self.ledger.as_ref().and_then(|ledger| ledger.volume_of(&key));
+            let former = former.filter(|volume| !self.is_given_up(volume));
             let former = self.disks.switch(&copy, former, &self.cluster);
 
             if let Some(former) = &former {
@@ -541,6 +542,17 @@ impl World {
                 ledger.assign(&key, &copy);
             }
         }
+    }
+
+    /// Returns whether only replaced tasks write to a volume. A replacement can complete a restore
+    /// in the same round, before the ledger hears of that replacement.
+    fn is_given_up(&self, volume: &str) -> bool {
+        let is_replaced = |task: &&Task| {
+            let instance = InstanceId::parse(&task.id).and_then(|id| self.scheduler.instance(&id));
+            instance.is_some_and(|instance| instance.goal == Goal::Replaced)
+        };
+        let writers = Vec::from_iter(self.cluster.live_tasks().filter(|own| own.writes_to(volume)));
+        !writers.is_empty() && writers.iter().all(is_replaced)
     }
 
     /// Returns the name under which tasks now get a volume of a project or of an instance.
