@@ -280,10 +280,11 @@ fn command(world: &mut World, change: Change) -> bool {
     world.request(change, by_ann(Source::Command), force).is_ok()
 }
 
-/// Exempts the present tasks from the minimum health.
+/// Exempts the present tasks, also those that the records lack, from the minimum health.
 fn allow_stops(world: &mut World) {
     let tasks = world.scheduler.all_instances().map(|instance| instance.task_id().to_string());
     world.checker.killed.extend(tasks);
+    world.checker.killed.extend(world.cluster.live_tasks().map(|task| task.id.clone()));
 }
 
 fn standing(world: &World, id: &str) -> Option<VolumeStanding> {
