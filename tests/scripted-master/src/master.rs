@@ -142,7 +142,7 @@ impl<I> Master<I> {
     /// Returns the answer to GET_STATE.
     pub fn state(&self) -> GetState {
         let mut state = GetState::default();
-        let missing = self.agents.iter().filter(|agent| agent.is_unreachable);
+        let missing = self.agents.iter().filter(|agent| agent.is_unreachable && !agent.is_gone);
         state.get_agents.get_or_insert_default().recovered_agents =
             missing.map(Agent::info).collect();
 

@@ -167,7 +167,7 @@ impl Context {
     }
 
     /// Returns whether an agent that has not returned since the restore may still bring unknown
-    /// volumes.
+    /// reservations. This wait ends after some minutes, so it must not protect data.
     pub fn awaits_agents(&self) -> bool {
         match self.engine.search.recovery(self.now) {
             Recovery::JustBegun => true,

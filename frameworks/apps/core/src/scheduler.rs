@@ -22,7 +22,7 @@ mod volumes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use mezzo_apps_model::PathId;
+use mezzo_apps_model::{App, PathId};
 use mezzo_instances::{Doubt, Standing};
 use mezzo_journal::{Journal, SubjectKind};
 use mezzo_proto::v1::{self, TaskState};
@@ -557,11 +557,10 @@ impl Scheduler {
             || self.cx.volumes.needs_inventory();
 
         // Only an inventory shows that the last missing agent is back, or was marked as gone.
-        let awaits_agents = self.queue.iter().any(|(need, _)| {
-            let workload = self.workloads.get(&need.app.id);
-            workload.is_some_and(|own| own.wait_for_successors(&self.cx).is_some())
-        });
-        if awaits_agents {
+        let has_volumes = |app: &App| app.has_mounts() || app.is_resident() || app.is_sole_writer();
+        if self.cx.last_restore.lacks_agents()
+            && self.queue.iter().any(|(need, _)| has_volumes(&need.app))
+        {
             self.cx.engine.search.intensify(self.cx.now);
         }
 

@@ -12,15 +12,17 @@ use crate::context::Context;
 use crate::offer::Offer;
 use crate::volume_writers::Writer;
 
+/// A missing agent may run a writer that the backup of the masters lacks.
+pub(super) const AWAITS_AGENTS: &str = "external volumes wait for the agents to return after the \
+                                        restore, or for `mezzo mark-agent-gone`";
+
 /// Returns the reason why its external volumes keep `app` from starting on an offer.
 pub(super) fn check_external_volumes(app: &App, offer: &Offer, cx: &Context) -> Option<Mismatch> {
     if cx.writers.conflict(app).is_some() {
         return Some(Mismatch::Policy("another task writes to an external volume"));
     }
-    if cx.awaits_agents() && app.is_sole_writer() {
-        return Some(Mismatch::Policy(
-            "external volumes wait for the agents to return after the restore",
-        ));
+    if cx.last_restore.lacks_agents() && app.is_sole_writer() {
+        return Some(Mismatch::Policy(AWAITS_AGENTS));
     }
     offer.check_agent_support(app)
 }

@@ -650,9 +650,10 @@ impl Workload {
         if !reuses_record && cx.check_ceilings(&tenant::of_app(self.id()), 0, 0).is_err() {
             mismatches.push(Mismatch::Policy("the scheduler's full storage prevents a start"));
         }
-        if self.kind() == Kind::Resident && cx.awaits_agents() {
+        if self.kind() == Kind::Resident && cx.last_restore.lacks_agents() {
             mismatches.push(Mismatch::Policy(
-                "new volumes wait for the agents to return after the restore",
+                "new volumes wait for the agents to return after the restore, or for `mezzo \
+                 mark-agent-gone`",
             ));
         }
         if self.kind() == Kind::Resident && !self.contests(cx).is_empty() {

@@ -20,6 +20,7 @@ use mezzo_toolkit::{AcceptedResources, AgentProfile, Demand, Mismatch, Rejection
 use mezzo_types::{NetworkMode, ResourceName};
 
 use super::Workload;
+use super::external_volumes;
 use super::launch::Template;
 use super::pulls::{MissingImage, Pulls};
 use super::slots::{SlotKey, Slots};
@@ -270,8 +271,8 @@ impl Workload {
             "another replacement has lost its place"
         } else if cx.writers.conflict(app).is_some_and(|writer| writer.instance.app != app.id) {
             "another app writes to its external volume"
-        } else if cx.awaits_agents() && app.is_sole_writer() {
-            "external volumes wait for the agents to return after the restore"
+        } else if cx.last_restore.lacks_agents() && app.is_sole_writer() {
+            external_volumes::AWAITS_AGENTS
         } else {
             let mut template = Template::new(app, false);
             template.demand = demand_outside_room(app);

@@ -176,6 +176,22 @@ fn task_on_a_late_agent_runs_until_a_user_removes_it() {
 }
 
 #[test]
+fn database_that_the_backup_lacks_does_not_start_empty_while_its_agent_is_missing() {
+    let mut world = World::running(2, &[app("/web", 0, json!({}))]);
+    let backup = world.records.clone();
+    world.put(&[resident("/db", 1)]);
+    world.run(30.0);
+    let (tasks, agent) = (all_tasks(&world), world.volumes("/db")[0].0);
+
+    world.cluster.set_unreachable(agent, true);
+    world.restore(&backup);
+    world.put(&[resident("/db", 1)]);
+    world.run(3_600.0);
+
+    assert_eq!(all_tasks(&world), tasks);
+}
+
+#[test]
 fn tasks_that_were_given_up_after_the_restore_are_killed() {
     let mut world = World::running(2, &[app("/old", 2, json!({}))]);
     world.restore(&world.records.clone());
@@ -204,12 +220,15 @@ fn user_chooses_between_two_databases_with_the_same_index() {
     let before = world.volumes("/db");
     let task = world.ids("/db").remove(0);
 
+    // The masters do not list an agent that has joined after the backup, so nothing waits for it.
     world.cluster.set_unreachable(before[0].0, true);
+    world.cluster.agents[before[0].0].is_gone = true;
     world.restore(&backup);
     world.checker.wiped.push("db.".to_owned());
     world.put(&[resident("/db", 1)]);
     world.run(700.0);
 
+    world.cluster.agents[before[0].0].is_gone = false;
     world.cluster.set_unreachable(before[0].0, false);
     world.run(60.0);
     let refusal = world.execute(Command::Adopt(id("/db")));
