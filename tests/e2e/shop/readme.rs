@@ -45,6 +45,8 @@ fn commands_store_an_order_and_restore_it() -> Result<()> {
         shell.env("DB_IMAGE", &images.database);
         shell.env("WEB_IMAGE", &images.web);
         shell.env("no_proxy", "*");
+        // A new password of backups waits beside this file.
+        shell.env("MEZZO_CONTEXTS_FILE", directory.path().join("contexts.yaml"));
         Ok(succeeded(&output(&mut shell)?))
     };
 
