@@ -58,7 +58,7 @@ fn reset_stops_tasks_gracefully_and_keeps_volumes() -> Result<()> {
     fs::write(records.join("record"), record.to_string())?;
 
     let plan = String::from_utf8(agent.mezzo(&["cluster", "reset"])?.stdout)?;
-    assert_contains(&plan, "copied first:\n      shop/web\n");
+    assert_contains(&plan, "build them again:\n      shop/web\n");
     let volume = plan.lines().find(|line| line.contains("/volumes/")).context(plan.clone())?.trim();
     let read = |name: &str| fs::read_to_string(format!("{volume}/{name}")).ok();
     eventually("the task to start", || read("started"))?;
