@@ -31,26 +31,22 @@ impl Clones {
     }
 }
 
-/// Refuses a registration with another boot id while the known boot may still run. The refused
-/// agent tries again, so a machine that has really rebooted only has to wait.
+/// Refuses another boot at another address while the known boot may still run. The refused agent
+/// tries again, so a machine that has really rebooted only has to wait.
 pub(super) fn check_boot(
     agent: &mut Agent,
     is_suspect: bool,
     boot_id: &str,
     peer: Option<IpAddr>,
 ) -> Result<(), Refusal> {
-    if agent.boot_id == boot_id || agent.is_unreachable() {
+    // Two running machines cannot share an address, so a claim from the same address is a reboot.
+    if agent.boot_id == boot_id || agent.peer == peer || agent.is_unreachable() {
         return Ok(());
     }
 
-    let has_ended = if agent.peer == peer {
-        is_suspect || agent.link().is_none()
-    } else {
-        // A closed connection is not enough: a waiting clone would take the id at the next
-        // election, or at the next restart of the original's agent.
-        is_suspect && agent.clones != Clones::Proven
-    };
-    if has_ended {
+    // A closed connection is not enough: a waiting clone would take the id at the next election, or
+    // at the next restart of the original's agent.
+    if is_suspect && agent.clones != Clones::Proven {
         return Ok(());
     }
 

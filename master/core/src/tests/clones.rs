@@ -75,7 +75,6 @@ fn clone_does_not_displace_a_connected_agent() {
     let mut fixture = Fixture::new();
 
     assert!(!fixture.admits(ELSEWHERE, "clone"));
-    assert!(!fixture.admits(HOME, "clone behind the same gateway"));
     assert!(fixture.cluster.master.agent_on(fixture.link).is_some());
 }
 
@@ -108,15 +107,11 @@ fn proven_clone_waits_until_the_original_is_unreachable() {
 }
 
 #[test]
-fn rebooted_machine_returns_once_its_old_connection_is_closed_or_suspect() {
+fn rebooted_machine_waits_only_if_its_address_has_changed() {
     let mut fixture = Fixture::new();
-    assert!(!fixture.admits(HOME, "second"));
-    fixture.disconnect();
     assert!(fixture.admits(HOME, "second"));
 
-    for (host, boot_id) in [(HOME, "third"), (ELSEWHERE, "fourth")] {
-        assert!(!fixture.admits(host, boot_id));
-        fixture.suspect();
-        assert!(fixture.admits(host, boot_id));
-    }
+    assert!(!fixture.admits(ELSEWHERE, "third"));
+    fixture.suspect();
+    assert!(fixture.admits(ELSEWHERE, "third"));
 }

@@ -12,7 +12,7 @@ use mezzo_types::{FrameworkId, TaskDigest, TaskId};
 
 use super::agents::{RESOURCES, reported_task, with_task};
 use super::cluster::{Cluster, framework_info, resources, task};
-use crate::{Input, LinkId, StreamId};
+use crate::{LinkId, StreamId};
 
 const LINK: LinkId = LinkId(77);
 const LAST_LAUNCH: LaunchPosition = LaunchPosition { term: 1, sequence: 1 };
@@ -111,8 +111,7 @@ fn terminal_tasks_in_list_release_resources() {
 
 #[test]
 fn digest_mismatch_requests_task_list() {
-    let (mut cluster, _, id, link, agent) = with_task(true);
-    cluster.input(Input::LinkClosed { link });
+    let (mut cluster, _, id, _, agent) = with_task(true);
     let good = digest_registration(&id, &agent, &["t"]);
     let mut unknown = good.clone();
     unknown.agent_info.as_mut().expect("the agent info should be set").id = None;

@@ -357,10 +357,6 @@ impl Run {
         let resources_text = format!("cpus:{};mem:1024", self.agent_cpus[agent]);
         let last = LaunchPosition { term: 1, sequence: 1 };
         let boot = format!("boot-{boot}");
-        if self.cluster.master.agents.get(id.as_str()).is_some_and(|agent| agent.boot_id() != boot)
-        {
-            self.cluster.input(Input::LinkClosed { link: *link });
-        }
         *link = self.cluster.register(Some(id), &resources_text, last, reported, &boot).0;
         Some(())
     }
