@@ -181,7 +181,8 @@ fn database_that_the_backup_lacks_does_not_start_empty_while_its_agent_is_missin
     let backup = world.records.clone();
     world.put(&[resident("/db", 1)]);
     world.run(30.0);
-    let (tasks, agent) = (all_tasks(&world), world.volumes("/db")[0].0);
+    let tasks = all_tasks(&world);
+    let agent = world.volumes("/db")[0].0;
 
     world.cluster.set_unreachable(agent, true);
     world.restore(&backup);
