@@ -193,7 +193,7 @@ impl Team {
         let text = retry(&format!("the message `{line}`"), || {
             let messages = self.internet.chat.messages();
             let texts = messages.iter().filter_map(|message| message["text"].as_str());
-            let text = Vec::from_iter(texts).join("\n");
+            let text = Vec::from_iter(texts.flat_map(str::lines).map(without_reminder)).join("\n");
             let missing = self.substitutions.compare(&[line.to_owned()], &text);
             ensure!(missing.is_empty(), "the chat has:\n{text}");
             Ok(text)
@@ -201,4 +201,10 @@ impl Team {
         println!("the chat has:\n{text}");
         Ok(())
     }
+}
+
+/// The end of a problem repeats the problem if an earlier message has reported it. Whether the two
+/// share a message depends on timing, so the pages show the short form.
+fn without_reminder(line: &str) -> &str {
+    line.split_once(". Was: ").map_or(line, |(resolution, _)| resolution)
 }
