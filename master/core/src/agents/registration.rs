@@ -143,7 +143,7 @@ impl Master {
         self.check_agent_principal(claimed_id, applicant.principal.as_deref())?;
         if let Some(agent) = claimed_id.and_then(|id| self.agents.get_mut(id)) {
             let is_suspect = self.conditions.get(&agent.id).suspicion.is_some();
-            clones::check_boot(agent, is_suspect, &register.boot_id, applicant.peer)?;
+            clones::check_boot(now, agent, is_suspect, &register.boot_id, applicant.peer)?;
         }
         if self.reject_if_machine_down(now, link, &applicant.info, &register.ip, claimed_id) {
             return Ok(true);

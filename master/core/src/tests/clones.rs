@@ -112,6 +112,22 @@ fn rebooted_machine_waits_only_if_its_address_has_changed() {
     assert!(fixture.admits(HOME, "second"));
 
     assert!(!fixture.admits(ELSEWHERE, "third"));
+    fixture.cluster.advance(Duration::from_secs(10));
+    assert!(!fixture.admits(ELSEWHERE, "third"));
     fixture.suspect();
     assert!(fixture.admits(ELSEWHERE, "third"));
+}
+
+#[test]
+fn false_suspicion_does_not_admit_a_new_clone() {
+    let mut fixture = Fixture::new();
+    fixture.suspect();
+
+    assert!(!fixture.admits(ELSEWHERE, "clone"));
+    fixture.cluster.advance(Duration::from_secs(9));
+    assert!(!fixture.admits(ELSEWHERE, "clone"));
+
+    fixture.cluster.send_from_agent(fixture.link, ToMaster::Pong(Pong::default()));
+    fixture.cluster.advance(Duration::from_secs(9));
+    assert!(!fixture.admits(ELSEWHERE, "clone"));
 }
