@@ -166,16 +166,6 @@ impl Context {
         self.agents.is_draining(agent) || self.engine.conditions().get(agent).shutting_down
     }
 
-    /// Returns whether an agent that has not returned since the restore may still bring unknown
-    /// reservations. This wait ends after some minutes, so it must not protect data.
-    pub fn awaits_agents(&self) -> bool {
-        match self.engine.search.recovery(self.now) {
-            Recovery::JustBegun => true,
-            Recovery::Ongoing => !self.has_all_agents,
-            Recovery::Over => false,
-        }
-    }
-
     /// Returns whether the records may lack an instance, or its latest task, that a user still
     /// needs.
     pub fn may_lack(&self, id: &InstanceId) -> bool {

@@ -18,8 +18,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mezzo_apps_model::{App, PathId, Timestamp};
-use mezzo_instances::Reservation;
 use mezzo_instances::deliberate_bug::{Bug, is_on};
+use mezzo_instances::{Recovery, Reservation};
 use mezzo_proto::v1::scheduler;
 use mezzo_toolkit::{Demand, Statement, WaitingTask};
 use mezzo_types::{AgentId, Now, Quantities, UNRESERVED_ROLE};
@@ -337,7 +337,14 @@ impl GangReservation {
             holder.is_some_and(|own| own.app.role == role && own.places.contains_key(agent))
         };
         self.sites.replace(listing, is_wanted, cx);
-        if !cx.awaits_agents() {
+
+        // An agent that has not returned since a restore may still bring unknown reservations.
+        let awaits_agents = match cx.engine.search.recovery(cx.now) {
+            Recovery::JustBegun => true,
+            Recovery::Ongoing => !cx.has_all_agents,
+            Recovery::Over => false,
+        };
+        if !awaits_agents {
             self.doubted_at_ns = None;
         }
     }

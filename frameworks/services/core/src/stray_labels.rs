@@ -28,10 +28,15 @@ pub(crate) fn add_stray_labels<'a>(
         let Some(ip) = address(status) else { continue };
         labels.insert(task.node, ip);
 
+        if !claims_to_lead(status) {
+            continue;
+        }
+
+        // A silent server cannot withdraw its claim, so that claim yields to any other claim.
+        let is_silent = is_silent(status, engine);
         for &(kind, leader) in leader_labels {
-            // A silent server cannot withdraw its claim, so that claim yields to any other claim.
-            let yields = is_silent(status, engine) && labels.contains_key(leader);
-            if task.node_type() == Some(kind) && claims_to_lead(status) && !yields {
+            let yields = is_silent && labels.contains_key(leader);
+            if task.node_type() == Some(kind) && !yields {
                 labels.insert(leader, ip);
             }
         }
