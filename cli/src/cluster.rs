@@ -48,7 +48,7 @@ pub(crate) use self::admitted::print_admitted;
 pub(crate) use self::login::{LoginArguments, login};
 pub(crate) use self::logins::{LoginsCommand, logins};
 #[cfg(feature = "daemons")]
-pub(crate) use self::machine::{DEFAULT_PATH, Daemon, SavedKeys, environment, systemd};
+pub(crate) use self::machine::{Daemon, SavedKeys, environment, systemd};
 pub(crate) use self::users::{UsersCommand, users};
 pub(crate) use self::whoami::whoami;
 use crate::arguments::Global;

@@ -1,14 +1,11 @@
 //! Value parsers for times, and for flags that must be greater than zero. `mezzo-types` defines the
 //! syntax of durations and sizes.
 
-use std::ops::RangeInclusive;
 use std::time::{Duration, UNIX_EPOCH};
 
 use mezzo_apps_model::Timestamp;
+use mezzo_enrollment::api::TTL_SECS;
 use mezzo_types::{parse_duration, parse_megabytes, parse_seconds};
-
-/// The lifetimes of tokens and logins that the masters accept.
-const LIFETIMES: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_hours(365 * 24);
 
 /// Parses a finite number.
 pub(crate) fn positive_amount(text: &str) -> Result<f64, String> {
@@ -37,9 +34,10 @@ pub(crate) fn positive_duration(text: &str) -> Result<Duration, String> {
 
 /// Parses the value of `--ttl`; a bare number means seconds.
 pub(crate) fn lifetime(text: &str) -> Result<Duration, String> {
-    let duration = parse_seconds(text).ok().filter(|duration| LIFETIMES.contains(duration));
-    duration
-        .ok_or_else(|| "expected a time from 1s to 365d, such as 30m, 12h, 90d or 4w".to_owned())
+    match parse_seconds(text) {
+        Ok(duration) if TTL_SECS.contains(&duration.as_secs()) => Ok(duration),
+        _ => Err("expected a time from 1s to 365d, such as 30m, 12h, 90d or 4w".to_owned()),
+    }
 }
 
 /// Parses the value of `--since`: a duration before now, or a time. A time without an offset is in

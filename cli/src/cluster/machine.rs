@@ -37,7 +37,6 @@ use std::time::Duration;
 use mezzo_authorization::CLUSTER_ACLS;
 use mezzo_enrollment::{DEFAULT_LIFETIME, Holder, TokenKind};
 
-pub(crate) use self::config_dir::DEFAULT_PATH;
 use self::config_dir::{ConfigDir, Origin, Record};
 pub(crate) use self::daemon::Daemon;
 use self::daemon::Settings;
@@ -48,6 +47,7 @@ use self::readdress::AddressChange;
 pub(crate) use self::saved_keys::SavedKeys;
 use super::tokens::{Expiry, TokenArgument, wrong_command};
 use crate::arguments::values::positive_duration;
+use crate::client::local_machine::DEFAULT_CONFIG_DIR;
 use crate::daemon::Signals;
 use crate::output::failure::Failure;
 use crate::output::print_text;
@@ -90,7 +90,7 @@ struct StartFlags {
     foreground: bool,
 
     /// Directory for the settings and keys. Another directory needs --foreground.
-    #[arg(long, value_name = "DIR", env = "MEZZO_CONFIG_DIR", default_value = DEFAULT_PATH)]
+    #[arg(long, value_name = "DIR", env = "MEZZO_CONFIG_DIR", default_value = DEFAULT_CONFIG_DIR)]
     config_dir: PathBuf,
 }
 

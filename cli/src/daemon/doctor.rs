@@ -22,7 +22,7 @@ use mezzo_access::SchedulerKind;
 use mezzo_health::Finding;
 
 use crate::arguments::{Arguments, Command, DEFAULT_MASTER, Global};
-use crate::cluster::DEFAULT_PATH;
+use crate::client::local_machine::DEFAULT_CONFIG_DIR;
 use crate::output::failure::{Failure, note};
 use crate::output::findings;
 
@@ -38,7 +38,7 @@ pub(crate) struct DoctorArguments {
     daemon: Vec<OsString>,
 
     /// Directory with the settings that `mezzo cluster` has written.
-    #[arg(long, value_name = "DIR", env = "MEZZO_CONFIG_DIR", default_value = DEFAULT_PATH)]
+    #[arg(long, value_name = "DIR", env = "MEZZO_CONFIG_DIR", default_value = DEFAULT_CONFIG_DIR)]
     config_dir: PathBuf,
 }
 

@@ -31,8 +31,8 @@ use crate::arguments::values::positive_duration;
 use crate::arguments::{DEFAULT_MASTER, Global};
 use crate::backup::{PendingPassword, StorageFlags, read_secret_key};
 use crate::client::context::renew_certificate;
+use crate::client::local_machine::DEFAULT_CONFIG_DIR;
 use crate::client::scheduler::Client;
-use crate::cluster::DEFAULT_PATH;
 use crate::daemon::registry::backup::fetch;
 use crate::output::failure::{Failure, note, warn};
 use crate::output::findings::in_time;
@@ -60,7 +60,7 @@ pub(crate) struct MastersArguments {
 
     /// Directory with this machine's keys and settings.
     #[arg(long, value_name = "DIR", global = true)]
-    #[arg(env = "MEZZO_CONFIG_DIR", default_value = DEFAULT_PATH)]
+    #[arg(env = "MEZZO_CONFIG_DIR", default_value = DEFAULT_CONFIG_DIR)]
     config_dir: PathBuf,
 
     /// Directory for restic and for temporary files.

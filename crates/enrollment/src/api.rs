@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use ipnet::IpNet;
@@ -11,6 +12,9 @@ use mezzo_authorization::Grant;
 use serde::{Deserialize, Serialize};
 
 use crate::{Holder, Machine, Secret, Subject, TokenKind};
+
+/// The accepted lifetimes of tokens and of logins for CI, in seconds.
+pub const TTL_SECS: RangeInclusive<u64> = 1..=365 * 24 * 3600;
 
 /// The prefix of all paths.
 pub const PREFIX: &str = "/cluster/v1";

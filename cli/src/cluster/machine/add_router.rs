@@ -8,11 +8,12 @@ use std::time::Duration;
 use mezzo_enrollment::Holder;
 use mezzo_router_daemon::DEFAULT_ADMIN_PORT;
 
-use super::config_dir::{ConfigDir, DEFAULT_PATH};
+use super::config_dir::ConfigDir;
 use super::daemon::Daemon;
 use super::environment::flag_value;
 use super::router::{PortFlags, RouterMode};
 use super::{admin, systemd};
+use crate::client::local_machine::DEFAULT_CONFIG_DIR;
 use crate::daemon::router::becomes_current;
 use crate::output::failure::{Failure, note};
 use crate::output::print_text;
@@ -26,7 +27,7 @@ pub(crate) struct AddRouterArguments {
     ports: PortFlags,
 
     /// Directory with the settings and keys.
-    #[arg(long, value_name = "DIR", env = "MEZZO_CONFIG_DIR", default_value = DEFAULT_PATH)]
+    #[arg(long, value_name = "DIR", env = "MEZZO_CONFIG_DIR", default_value = DEFAULT_CONFIG_DIR)]
     config_dir: PathBuf,
 }
 

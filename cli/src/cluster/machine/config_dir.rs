@@ -33,8 +33,6 @@ use crate::daemon::certs::replaceable_message;
 use crate::daemon::masters_backup::SETTINGS_FILE;
 use crate::output::failure::{Failure, warn};
 
-/// The directory that the packaged systemd units read.
-pub(crate) const DEFAULT_PATH: &str = crate::client::local_machine::DEFAULT_CONFIG_DIR;
 const RECORD: &str = "cluster.json";
 const INHERITED: &str = "foreground.json";
 

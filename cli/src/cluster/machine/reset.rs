@@ -12,11 +12,12 @@ use std::path::PathBuf;
 use mezzo_enrollment::{Holder, LeaveStep};
 use tokio::process::Command;
 
-use super::config_dir::{ConfigDir, DEFAULT_PATH, Record, ResetStage};
+use super::config_dir::{ConfigDir, Record, ResetStage};
 use super::daemon::Daemon;
 use super::environment::{self, Inherited};
 use super::reset_step::{ResetFlags, Step};
 use super::{admin, systemd};
+use crate::client::local_machine::DEFAULT_CONFIG_DIR;
 use crate::daemon::SUPERVISOR_VARIABLE;
 use crate::output::failure::{Failure, note, warn};
 use crate::output::print_text;
@@ -47,7 +48,7 @@ pub(crate) struct ResetArguments {
     flags: ResetFlags,
 
     /// Directory with the settings and keys.
-    #[arg(long, value_name = "DIR", env = "MEZZO_CONFIG_DIR", default_value = DEFAULT_PATH)]
+    #[arg(long, value_name = "DIR", env = "MEZZO_CONFIG_DIR", default_value = DEFAULT_CONFIG_DIR)]
     config_dir: PathBuf,
 }
 

@@ -5,9 +5,10 @@ use std::process::Command;
 
 use nix::unistd::geteuid;
 
-use super::config_dir::{ConfigDir, DEFAULT_PATH, change_owner, file_failure};
+use super::config_dir::{ConfigDir, change_owner, file_failure};
 use super::daemon::{Daemon, Settings};
 use super::environment;
+use crate::client::local_machine::DEFAULT_CONFIG_DIR;
 use crate::output::failure::{Failure, note};
 
 /// Checks that this process can start the units, and that they read `config_dir`.
@@ -19,10 +20,10 @@ pub(crate) fn check_available(config_dir: &Path) -> Result<(), Failure> {
         )
         .hint("pass --foreground"));
     }
-    if config_dir != Path::new(DEFAULT_PATH) {
+    if config_dir != Path::new(DEFAULT_CONFIG_DIR) {
         let path = config_dir.display();
         return Err(Failure::new(format!(
-            "invalid --config-dir {path}: the systemd units read {DEFAULT_PATH}"
+            "invalid --config-dir {path}: the systemd units read {DEFAULT_CONFIG_DIR}"
         ))
         .hint("pass --foreground"));
     }

@@ -9,7 +9,8 @@ use tokio::process::Command;
 use mezzo_health::{Check, Finding, Level};
 
 use crate::arguments::hidden_connection_flags;
-use crate::cluster::{DEFAULT_PATH, Daemon, environment};
+use crate::client::local_machine::DEFAULT_CONFIG_DIR;
+use crate::cluster::{Daemon, environment};
 use crate::output::failure::Failure;
 use crate::output::findings::ReportFailure;
 
@@ -41,7 +42,7 @@ fn settings_files(daemon: Daemon, config_dir: &Path) -> Option<Vec<PathBuf>> {
     let name = daemon.name();
     let mut files = vec![config_dir.join(format!("{name}.env"))];
     let mut is_set_up = files[0].exists();
-    if config_dir == Path::new(DEFAULT_PATH) {
+    if config_dir == Path::new(DEFAULT_CONFIG_DIR) {
         is_set_up |= Path::new(&format!("{ENABLED_UNITS}/mezzo-{name}.service")).exists();
         files.push(format!("/etc/default/mezzo-{name}").into());
     }

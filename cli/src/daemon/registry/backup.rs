@@ -8,7 +8,8 @@ use mezzo_enrollment::Directory;
 use mezzo_master::{Backup, BackupHeader, RestoreError, Restored};
 
 use crate::arguments::Global;
-use crate::cluster::{DEFAULT_PATH, Daemon, SavedKeys, print_admitted};
+use crate::client::local_machine::DEFAULT_CONFIG_DIR;
+use crate::cluster::{Daemon, SavedKeys, print_admitted};
 use crate::output::failure::Failure;
 use crate::output::print_text;
 
@@ -80,8 +81,8 @@ fn report_written(path: &Path, header: &BackupHeader) -> Result<(), Failure> {
     let BackupHeader { cluster_id, index, .. } = header;
     print_text(&format!(
         "wrote {}: a backup of cluster {cluster_id} up to log entry {index}\n\
-         the backup lacks the key of its secrets; keep a copy of a master's {DEFAULT_PATH} with \
-         ca-key.pem, or of its --secrets-key file, in another place\n",
+         the backup lacks the key of its secrets; keep a copy of a master's {DEFAULT_CONFIG_DIR} \
+         with ca-key.pem, or of its --secrets-key file, in another place\n",
         path.display()
     ))
 }
@@ -99,7 +100,7 @@ pub(crate) struct KeyFlags {
     without_secrets_key: bool,
 
     /// Directory with this machine's keys and settings.
-    #[arg(long, value_name = "DIR", env = "MEZZO_CONFIG_DIR", default_value = DEFAULT_PATH)]
+    #[arg(long, value_name = "DIR", env = "MEZZO_CONFIG_DIR", default_value = DEFAULT_CONFIG_DIR)]
     config_dir: PathBuf,
 }
 

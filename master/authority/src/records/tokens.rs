@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use ipnet::IpNet;
 use mezzo_access::Fingerprint;
+use mezzo_enrollment::api::TTL_SECS;
 use mezzo_enrollment::{Purpose, Secret, TokenInfo};
 use serde::{Deserialize, Serialize};
 
@@ -14,7 +15,6 @@ use crate::error::{AuthorityError, Result, below};
 const TOKENS_MAX: usize = 20_000;
 /// Maximum number of a token's networks, which keeps its record small.
 const NETWORKS_MAX: usize = 16;
-const TTL_SECS_MAX: u64 = 365 * 24 * 3600;
 /// Time for which an expired token is kept, so that its refusal can name the reason.
 const RETENTION_SECS: u64 = 7 * 24 * 3600;
 
@@ -144,7 +144,7 @@ impl Records {
 
 /// Checks the lifetime of a new token or CI login, and returns its expiry in seconds since 1970.
 pub(super) fn expiry(now: Duration, ttl_secs: u64) -> Result<u64> {
-    if !(1..=TTL_SECS_MAX).contains(&ttl_secs) {
+    if !TTL_SECS.contains(&ttl_secs) {
         return Err(AuthorityError::InvalidTtl(ttl_secs));
     }
     Ok(now.as_secs() + ttl_secs)
