@@ -43,6 +43,11 @@ pub enum TransferError {
          with `mezzo app restart {app}`"
     )]
     OnlyCopy { app: PathId, path: String },
+    #[error(
+        "the job {job} is writing to the volume {key}, and must not be interrupted; wait for its \
+         end, or run `mezzo job stop {job}`"
+    )]
+    JobRunning { key: VolumeKey, job: PathId },
     /// The volume is locked or contested.
     #[error("{0}")]
     Unavailable(String),
@@ -70,6 +75,9 @@ pub(crate) fn plan_job(
     if direction == Direction::Export {
         for user in excluded(&lock, workloads) {
             check_stop_keeps_files(user)?;
+            if user.app.mezzo.job.is_some() {
+                return Err(TransferError::JobRunning { key, job: user.id.app.clone() }.into());
+            }
         }
         workloads.check_restartable(excluded(&lock, workloads))?;
     }

@@ -90,6 +90,25 @@ fn export_stops_no_task_of_an_app_that_has_given_up() {
 }
 
 #[test]
+fn export_interrupts_no_job() {
+    const MIGRATION: &str = "/shop/migration";
+    let mut migration = user(MIGRATION, 1, json!({}));
+    migration["mezzo"]["job"] = json!({"runOnDeploy": true});
+    migration["healthChecks"] = json!([]);
+    migration.as_object_mut().unwrap().remove("instances");
+    let mut world = shop();
+    world.put(&[migration]);
+    world.run(30.0);
+
+    let error = refusal(&mut world, Export, stopping());
+    assert!(matches!(error, TransferError::JobRunning { job, .. } if job == id(MIGRATION)));
+
+    world.cluster.report(&world.ids(MIGRATION)[0], TaskState::TaskFinished);
+    world.run(20.0);
+    start(&mut world, Export, stopping());
+}
+
+#[test]
 fn import_keeps_its_lock_through_a_failover_and_keeps_the_former_data() {
     let mut world = shop();
     let old = world.views(DB);
