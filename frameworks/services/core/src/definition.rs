@@ -99,6 +99,11 @@ impl Definition {
         }
     }
 
+    /// Returns the retention of backups, if the package has a parameter for it.
+    pub(crate) fn retention_days(&self) -> Option<i64> {
+        self.parameters.get(self.package.retention()?)?.as_i64()
+    }
+
     /// Returns the value of a parameter that is a string.
     pub fn text<'a>(&'a self, name: &str, node: Option<&'a Node>) -> &'a str {
         let value = node.and_then(|node| node.settings.get(name)).or(self.parameters.get(name));

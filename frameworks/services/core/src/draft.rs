@@ -284,6 +284,7 @@ impl Drafter<'_> {
 
         service.definition_mut().package = package;
         service.configure(&parameters)?;
+        service.doubt_shorter_retention(&before);
         check_counts(&before, service.definition(), &Values::new())?;
         self.check_uses(service.definition(), 0)
     }

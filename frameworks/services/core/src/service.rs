@@ -102,7 +102,8 @@ pub struct Service {
     /// The latest restore of the masters.
     #[serde(default)]
     restore: Option<Restore>,
-    /// True from a restore of the masters until a user sets the retention of backups again.
+    /// True from a restore of the masters, or a rollback to a shorter retention of backups, until a
+    /// user sets that retention again.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_retention_in_doubt: bool,
     /// Counts the ids of plans, volumes and tasks.

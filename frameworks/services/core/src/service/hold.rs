@@ -53,9 +53,19 @@ impl Service {
         }
     }
 
-    /// Returns the parameter for the retention of backups, if a restore may have shortened it.
+    /// Returns the parameter for the retention of backups, if it may be shorter than the user wants.
     pub(super) fn doubtful_retention(&self) -> Option<&str> {
         if self.is_retention_in_doubt { self.definition.package.retention() } else { None }
+    }
+
+    /// Keeps all backups if a rollback has shortened their retention, because a second rollback
+    /// would not bring them back.
+    pub(crate) fn doubt_shorter_retention(&mut self, before: &Definition) {
+        if let (Some(old), Some(new)) = (before.retention_days(), self.definition.retention_days())
+            && new < old
+        {
+            self.is_retention_in_doubt = true;
+        }
     }
 
     /// Trusts the retention of backups again if it is among the parameters that a user has `given`.

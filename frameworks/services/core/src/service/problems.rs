@@ -28,7 +28,7 @@ impl Service {
             && let Some(retention) = self.doubtful_retention()
         {
             problems.push(format!(
-                "its backups do not expire, because a restore of the masters may have lowered {retention}; run `mezzo service update {} --set {retention}=VALUE`",
+                "its backups do not expire, because a rollback or a restore of the masters may have lowered {retention}; run `mezzo service update {} --set {retention}=VALUE`",
                 self.name()
             ));
         }

@@ -131,6 +131,21 @@ fn no_backup_expires_after_a_restore_until_the_retention_is_set_again() {
 }
 
 #[test]
+fn no_backup_expires_after_a_rollback_to_a_shorter_retention() {
+    for (days, expected) in [(90, "365"), (1, "14")] {
+        let mut world = World::new(0, &with_retention());
+        world.finish();
+        world.set("days", days).unwrap();
+        world.finish();
+
+        world.command(Command::Rollback).unwrap();
+        world.finish();
+
+        assert_eq!(days_of_next_backup(&mut world), expected);
+    }
+}
+
+#[test]
 fn longer_retention_applies_during_a_stuck_update() {
     let mut world = World::new(0, &with_retention());
     world.finish();
