@@ -155,6 +155,8 @@ impl TestSelection {
 
         let mut selected = Vec::from_iter(tests.keys().map(String::as_str));
         selected.retain(|test| matches_any(test, names) && matches_any(test, filters));
+        // The tests of the suite `stress` would take many minutes on an emulated processor.
+        selected.retain(|test| !test.contains("stress::"));
         if !names.contains(&MEASURING_TEST) {
             selected.retain(|test| !test.contains(MEASURING_TEST));
         }

@@ -131,8 +131,7 @@ mod stress {
 
     #[test]
     fn ten_thousand_short_tasks_leave_no_map_entries() {
-        // Run only one round on a slow machine: 20 rounds take many minutes on an emulated CPU.
-        check_short_tasks(if time_scale() == 1 { 20 } else { 1 });
+        check_short_tasks(20);
     }
 }
 
@@ -140,7 +139,7 @@ mod stress {
 fn check_short_tasks(rounds: u64) {
     const TASKS: u64 = 500;
     const DATAGRAM: u64 = 20 + 8 + 10;
-    let fixture = Fixture::new("many");
+    let fixture = Fixture::new(&format!("rounds-{rounds}"));
     let accounting = fixture.open();
     let grant = ports(PortPolicy::Enforce, false, &[(31000, 31010)]);
 
