@@ -76,16 +76,18 @@ impl Service {
     }
 
     /// Gives the `definition` of a hook a retention that deletes no backup that the user may want.
-    /// The node's release can lag behind an update that has raised the retention.
-    pub(super) fn protect_backups(&self, definition: &mut Definition) {
+    /// `applied_days` is the retention of the node's release, which lags behind an unfinished
+    /// update. The user may cancel that update, so the longer retention counts.
+    pub(super) fn protect_backups(&self, definition: &mut Definition, applied_days: Option<i64>) {
         let package = &self.definition.package;
         let Some(name) = package.retention() else { return };
-        let retention = if self.is_retention_in_doubt {
-            package.longest_retention().map(Value::from)
+
+        let days = if self.is_retention_in_doubt {
+            package.longest_retention()
         } else {
-            self.definition.parameters.get(name).cloned()
+            self.definition.retention_days().max(applied_days)
         };
-        definition.parameters.extend(retention.map(|value| (name.to_owned(), value)));
+        definition.parameters.extend(days.map(|days| (name.to_owned(), Value::from(days))));
     }
 
     /// Returns whether a volume that no node has may belong to a node that is newer than the

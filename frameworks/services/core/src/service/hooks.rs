@@ -234,6 +234,8 @@ impl Service {
     ) -> Result<(Sizes, Blueprint), Error> {
         let sizes = self.applied_sizes(host, &cx.services)?;
         let (applied, applied_host) = self.as_applied(host);
+        let applied_days = applied.retention_days();
+
         // The task comes from the newest package, and needs the scripts and parameters of that
         // package.
         let is_same_package = applied.package.hash == self.definition.package.hash;
@@ -242,7 +244,7 @@ impl Service {
         } else {
             (self.definition.clone(), host)
         };
-        self.protect_backups(&mut definition);
+        self.protect_backups(&mut definition, applied_days);
 
         let definition = &definition;
         let scope = self.task_scope_of(definition, plan, step, Some(host), cx);

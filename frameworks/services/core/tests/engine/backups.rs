@@ -156,6 +156,19 @@ fn longer_retention_applies_during_a_stuck_update() {
 }
 
 #[test]
+fn shorter_retention_of_a_cancelled_update_does_not_apply() {
+    let mut world = World::new(0, &with_retention());
+    world.finish();
+    world.set("version", BROKEN).unwrap();
+    world.set("days", 1).unwrap();
+    world.wait_for_failure();
+
+    world.plans(PlanAction::Cancel);
+
+    assert_eq!(days_of_next_backup(&mut world), "14");
+}
+
+#[test]
 fn retention_needs_a_maximum() {
     let package = creation(&with_retention().replace(", max: 365", ""));
     let refusal = deployed().command(Command::Update(package)).unwrap_err().to_string();
