@@ -336,6 +336,25 @@ mod tests {
     }
 
     #[test]
+    fn roles_in_the_root_group_keep_their_shared_host_after_a_restore() {
+        let with_role = |id, key, role: &str| {
+            let Update::App(endpoints) = app(id, key, &["a:1"]) else { unreachable!() };
+            Update::App(Endpoints { role: Some(role.to_owned()), ..endpoints })
+        };
+        let path = RouteKey::Http { host: "web.test".to_owned(), path: "/api".to_owned() };
+        let api = with_role("/api", path, "b");
+        let mut routes = start(BTreeMap::new());
+        routes.apply(&with_role("/web", site(), "a"));
+        routes.apply(&api);
+
+        let addresses = ["a:1".to_owned()].into();
+        reconnect(&mut routes, &[Update::Undefined { id: "/web".into(), addresses }, api]);
+
+        assert_eq!(routes.table.inherited_hosts(), ["web.test"]);
+        assert_eq!(routes.table.problems().count(), 0);
+    }
+
+    #[test]
     fn removes_apps_that_were_deleted_during_an_outage() {
         let mut routes = start(BTreeMap::new());
         let kept = app("/blue", site(), &["a:1"]);

@@ -112,14 +112,10 @@ impl Table {
         keys
     }
 
-    /// Returns whether an app may serve a route. As in the scheduler, a host belongs to one group,
-    /// and the roles in the root group are strangers to each other.
+    /// Returns whether an app may serve a route. As in the scheduler, a host belongs to one group.
     fn admits(&self, key: &RouteKey, id: &AppId) -> bool {
         let Some(heirs) = self.heirs.get(&claim_of(key)) else { return true };
-        let role = |id: &AppId| self.apps.get(id).and_then(|app| app.role.as_deref());
-        heirs.iter().any(|heir| {
-            heir.group() == id.group() && (!id.group().is_empty() || role(heir) == role(id))
-        })
+        heirs.iter().any(|heir| heir.group() == id.group())
     }
 
     /// Returns the apps that serve a route, and notes whether another app is left out.
