@@ -7,7 +7,8 @@ use std::fs::{self, File};
 use std::time::UNIX_EPOCH;
 
 use mezzo_tests_harness::{
-    JoinedCluster, Machine, Registry, eventually, first_line, http_get, http_request,
+    BackupTools, BuildTools, JoinedCluster, Machine, Registry, S3Server, eventually, first_line,
+    http_get, http_request,
 };
 
 use self::laptop::Laptop;
@@ -17,7 +18,13 @@ use crate::images::succeeded;
 #[test]
 fn every_command_works_under_wine() {
     let mut cluster = JoinedCluster::init(&[]).unwrap();
+    let backup_tools = BackupTools::install().unwrap();
+    backup_tools.supply(&mut cluster);
+    BuildTools::install().unwrap().supply(&mut cluster);
+
     let agent = cluster.add_agent().unwrap();
+    let s3_machine = cluster.machine().unwrap();
+    let s3 = S3Server::start_on(&backup_tools, &s3_machine).unwrap();
     let laptop = &mut Laptop::boot(cluster.machine().unwrap());
 
     log_in(laptop, &cluster);
@@ -28,7 +35,9 @@ fn every_command_works_under_wine() {
     serve_web_interface(laptop);
     laptop.use_console();
     deploy_apps(laptop);
+    build_from_source(laptop);
     transfer_volume(laptop);
+    set_backup_storage(laptop, &s3);
 
     laptop.run("context use admin");
     operate_service(laptop);
@@ -140,6 +149,28 @@ fn deploy_apps(laptop: &mut Laptop) {
     laptop.assert_prints("job logs once", "done");
 }
 
+fn build_from_source(laptop: &mut Laptop) {
+    fs::create_dir_all(laptop.path("source/pages")).unwrap();
+    fs::copy("/bin/busybox", laptop.path("source/busybox")).unwrap();
+    for (name, content) in [
+        ("Dockerfile", "FROM scratch\r\nCOPY . /\r\n"),
+        (".dockerignore", "pages/secret.txt\r\n"),
+        ("pages/index.html", ""),
+        ("pages/secret.txt", ""),
+    ] {
+        fs::write(laptop.path("source").join(name), content).unwrap();
+    }
+
+    laptop.run(r"job create built --mem 32 --build C:\source --wait -- /busybox find /pages");
+    let files = laptop.run("job logs built");
+    assert!(files.contains("/pages/index.html") && !files.contains("secret"), "{files}");
+
+    // The only agent cannot be drained while a job or a rollback needs the image.
+    laptop.run("job rm built --wait");
+    laptop.assert_prints("images ls --built", "rollbacks of /shop/built");
+    laptop.run("images rm --force mezzo://shop/built");
+}
+
 fn operate_service(laptop: &mut Laptop) {
     let example = concat!(env!("CARGO_MANIFEST_DIR"), "/../../frameworks/services/example");
     std::os::unix::fs::symlink(example, laptop.path("package")).unwrap();
@@ -161,6 +192,19 @@ fn transfer_volume(laptop: &mut Laptop) {
     assert!(exported.windows(bytes.len()).any(|window| window == bytes));
     laptop.assert_prints("app volumes ls", "/shop/notes");
     laptop.run("app volumes rm notes data --force");
+}
+
+fn set_backup_storage(laptop: &mut Laptop, s3: &S3Server) {
+    let line = format!(
+        "backup storage set s3://{}/shop --endpoint {} --access-key {}",
+        S3Server::BUCKET,
+        s3.endpoint(),
+        S3Server::ACCESS_KEY
+    );
+    let secret_key = format!("{}\r\n", S3Server::SECRET_KEY);
+
+    succeeded(&laptop.pipe(secret_key.as_bytes(), &line));
+    laptop.assert_prints("backup storage show", "s3://bucket/shop");
 }
 
 fn use_images(laptop: &mut Laptop, agent: &Machine) {
