@@ -11,6 +11,8 @@ mod router;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use mezzo_tests_harness::tests_release;
+
 use self::machine::{Machine, text};
 
 /// Builds the Debian package, and returns its path.
@@ -18,13 +20,14 @@ fn dist(revision: u32, output: &Path) -> PathBuf {
     run_dist(&["deb", &format!("--revision={revision}")], output, ".deb")
 }
 
-/// Runs `cargo xtask dist` in the dev profile, and returns the path of the file that ends in
-/// `suffix`.
+/// Runs `cargo xtask dist` for the programs under test, and returns the path of the file that ends
+/// in `suffix`.
 fn run_dist(arguments: &[&str], output: &Path, suffix: &str) -> PathBuf {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
+    let profile = if tests_release() { "release" } else { "dev" };
     let mut command = Command::new(cargo);
     command.args(["run", "--quiet", "--locked", "--package", "xtask", "--", "dist"]);
-    command.arg("--profile=dev").args(arguments).arg("--output").arg(output);
+    command.args(["--profile", profile]).args(arguments).arg("--output").arg(output);
 
     let root = Path::new(env!("CARGO_MANIFEST_DIR"))
         .ancestors()

@@ -504,12 +504,25 @@ fn port_of(address: &str) -> Result<String> {
     Ok(port.to_owned())
 }
 
-/// Finds a binary of this build in the directories above the test executable.
+/// Returns whether `MEZZO_TEST_RELEASE` selects the programs in `target/release` instead of the
+/// programs of this build.
+pub fn tests_release() -> bool {
+    std::env::var_os("MEZZO_TEST_RELEASE").is_some()
+}
+
+/// Finds a binary of this build, or of the [release](tests_release), in the directories above the
+/// test executable.
 pub fn binary(name: &str) -> Result<PathBuf> {
+    let (file, build_command) = if tests_release() {
+        (Path::new("release").join(name), "cargo xtask dist deb")
+    } else {
+        (PathBuf::from(name), "cargo build")
+    };
+
     let executable = std::env::current_exe().context("cannot find the path of this executable")?;
     let found =
-        executable.ancestors().skip(1).map(|dir| dir.join(name)).find(|path| path.is_file());
-    found.with_context(|| format!("{name} is not built: run `cargo build` first"))
+        executable.ancestors().skip(1).map(|dir| dir.join(&file)).find(|path| path.is_file());
+    found.with_context(|| format!("{} is not built: run `{build_command}` first", file.display()))
 }
 
 /// Sends a GET request and returns the response body.

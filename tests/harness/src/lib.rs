@@ -38,7 +38,7 @@ pub mod zookeeper;
 
 pub use backup_tools::BackupTools;
 pub use build_tools::BuildTools;
-pub use cluster::{Cluster, Options, binary, http_get};
+pub use cluster::{Cluster, Options, binary, http_get, tests_release};
 pub use debian_image::debian_image;
 pub use disk::Disk;
 pub use docker::Docker;
