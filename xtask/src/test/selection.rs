@@ -17,7 +17,8 @@ pub const ECOSYSTEM: &str = "binary(e2e) & (
     test(/^(conformance::pymesos|clients::python_sdk|languages::jni|plugins|services::zookeeper)::/)
     | test(/^(apps::dashboard|web::browser|zookeeper::(intruder|kazoo))::/)
     | test(/^apps::clients::(traefik|prometheus|python)_/)
-    | test(/^https::pebble_/)
+    | test(/^https::(pebble_|authorities::|sharing::group_gets|switch::)/)
+    | test(/^services::ports::/)
     | test(/::(pymesos_|executor_crash_fails|open_or_read_only|web_pages_of_other)/))";
 
 /// Tests that share a requirement.
