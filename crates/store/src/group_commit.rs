@@ -8,7 +8,7 @@
 //! If the disk is slow or full, writers do not block: their batches are held in memory, in order,
 //! until the thread can write them. RocksDB recovers from a full disk by flushing its memtables and
 //! starting a new WAL, so a torn record from the failed write does no harm. The thread polls for
-//! that recovery, and polls at no other time.
+//! that recovery and for the end of a write stall, and polls at no other time.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -41,6 +41,9 @@ const SYNC_STALL_THRESHOLD: Duration = Duration::from_millis(50);
 /// Interval between attempts to resume writing while the disk is full. RocksDB itself checks for
 /// free space every five seconds.
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Interval between attempts to write while RocksDB stalls writes for a flush or a compaction.
+const WRITE_STALL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// Maximum time to wait for RocksDB to accept writes again once a full disk has free space. RocksDB
 /// normally tries to recover every five seconds. The timeout is needed because RocksDB never
@@ -219,12 +222,7 @@ impl GroupCommit {
         let mark = state.take_mark();
         drop(state);
 
-        let mut options = WriteOptions::default();
-        // The writer must not block. If RocksDB would have to wait for a memtable flush, make it
-        // return an error instead. The batch is then queued in memory, and the sync thread writes
-        // it later.
-        options.set_no_slowdown(true);
-        let logged = self.put(&batch, mark, &options);
+        let logged = self.put(&batch, mark);
         mezzo_fault_points::hit!("store.logged");
 
         match logged {
@@ -232,7 +230,7 @@ impl GroupCommit {
                 self.writes.fetch_add(1, Ordering::Relaxed);
                 Ok(Some(notification))
             }
-            Err(error) if error.kind() == rocksdb::ErrorKind::Incomplete => {
+            Err(error) if is_write_stall(&error) => {
                 self.hold(self.state.lock(), batch, notification)
             }
             Err(error) => {
@@ -266,12 +264,10 @@ impl GroupCommit {
 
     /// Writes a batch to RocksDB. `mark`, if set, is the sequence number of the last durable write.
     /// It is added to the batch and becomes the sync marker (see [`SYNCED_KEY`]).
-    fn put(
-        &self,
-        batch: &Batch,
-        mark: Option<u64>,
-        options: &WriteOptions,
-    ) -> Result<(), rocksdb::Error> {
+    ///
+    /// During a write stall, fails instead of waiting. If the awaited flush found the disk full, a
+    /// waiting write would get no error, and would keep RocksDB from recovering.
+    fn put(&self, batch: &Batch, mark: Option<u64>) -> Result<(), rocksdb::Error> {
         let capacity = batch.bytes() + CHANGE_BYTES * batch.len();
         let mut write_batch = WriteBatch::with_capacity_bytes(capacity);
 
@@ -294,7 +290,10 @@ impl GroupCommit {
                 }
             }
         }
-        self.db.write_opt(write_batch, options)
+
+        let mut options = WriteOptions::default();
+        options.set_no_slowdown(true);
+        self.db.write_opt(write_batch, &options)
     }
 
     /// Classifies a temporary out-of-space error. Any other error is recorded as fatal and
@@ -308,7 +307,7 @@ impl GroupCommit {
         // failed, without the cause. Try a write without data, whose error contains the original
         // cause.
         let mark = self.state.lock().synced_sequence;
-        let probe = self.put(&Batch::new(), Some(mark), &WriteOptions::default());
+        let probe = self.put(&Batch::new(), Some(mark));
         if let Some(out_of_space) = probe.err().and_then(|cause| WriteError::out_of_space(&cause)) {
             return Ok(out_of_space);
         }
@@ -591,7 +590,7 @@ impl GroupCommit {
             return;
         }
 
-        match self.put(&Batch::new(), Some(mark), &WriteOptions::default()) {
+        match self.put(&Batch::new(), Some(mark)) {
             Ok(()) => {
                 let mut state = self.state.lock();
                 let since = state.full_since.take();
@@ -609,6 +608,7 @@ impl GroupCommit {
                     "the disk has free space again: the store resumes writing"
                 );
             }
+            Err(error) if is_write_stall(&error) => {}
             // RocksDB still refuses to write. Keep waiting if the cause is a lack of space, unless
             // space has been free for longer than `RESUME_TIMEOUT`. Any other error is fatal.
             Err(error) => {
@@ -652,10 +652,12 @@ impl GroupCommit {
             let mark = state.take_mark();
             drop(state);
 
-            // Use the default write options, with which RocksDB may block until a memtable is
-            // flushed. Writers' threads must not block, but this code runs on the sync thread.
-            match self.put(&batch, mark, &WriteOptions::default()) {
+            match self.put(&batch, mark) {
                 Ok(()) => self.on_logged(notification),
+                Err(error) if is_write_stall(&error) => {
+                    self.state.lock().held.push_front(batch, notification);
+                    std::thread::sleep(WRITE_STALL_INTERVAL);
+                }
                 Err(error) => {
                     let outcome = self.out_of_space(error);
                     let mut state = self.state.lock();
@@ -706,6 +708,11 @@ impl GroupCommit {
     pub fn dir(&self) -> &Path {
         &self.dir
     }
+}
+
+/// Returns whether RocksDB has refused a write until a flush or a compaction has caught up.
+fn is_write_stall(error: &rocksdb::Error) -> bool {
+    error.kind() == rocksdb::ErrorKind::Incomplete
 }
 
 impl State {

@@ -9,6 +9,8 @@ use std::io::{BufRead, BufReader, Lines};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdout, Command, Stdio};
+use std::sync::mpsc::{self, Receiver};
+use std::time::{Duration, Instant};
 
 use mezzo_store::{Batch, Layout, OpenError, Progress, Store, WriteError};
 use tempfile::TempDir;
@@ -72,21 +74,35 @@ mod child {
         u64::from_be_bytes((*record.0).try_into().expect("a number"))
     }
 
-    /// Writes batches to a full disk until the store has to hold a batch in memory. Returns the
-    /// number of batches that reached the write-ahead log before that.
-    fn write_until_held(store: &Store, sender: &std::sync::mpsc::Sender<u64>) -> u64 {
+    /// Writes batches until the store holds one in memory because the disk is full. Returns the
+    /// number of batches that reached the write-ahead log, and a receiver for the outcome of the
+    /// held batch.
+    fn write_until_full(store: &Store) -> (u64, Receiver<Result<(), WriteError>>) {
         for number in 0_u64.. {
-            let sender = sender.clone();
+            let (sender, receiver) = mpsc::channel();
             let batch = Batch::new().put(PLAIN, number.to_be_bytes(), vec![7; 1 << 14]);
-            let callback = move |outcome: Result<(), WriteError>| {
-                outcome.expect("the write succeeds eventually");
-                sender.send(number).expect("the test listens");
-            };
-            if store.write_or_hold(batch, callback).expect("never fails") == Progress::Held {
-                return number;
+            let callback = move |outcome| sender.send(outcome).expect("the test should listen");
+            let progress = store.write_or_hold(batch, callback).expect("the write should wait");
+            if progress == Progress::Held && waits_for_space(store, &receiver) {
+                return (number, receiver);
             }
         }
         unreachable!("the small disk should fill up")
+    }
+
+    /// Waits until a held batch is written or the disk is full, and returns whether it is full. A
+    /// store also holds batches during a slow sync.
+    fn waits_for_space(store: &Store, outcome: &Receiver<Result<(), WriteError>>) -> bool {
+        loop {
+            let is_full = store.is_full();
+            if let Ok(outcome) = outcome.recv_timeout(Duration::from_millis(5)) {
+                outcome.expect("the write should succeed after the slow sync");
+                return false;
+            }
+            if is_full {
+                return true;
+            }
+        }
     }
 
     #[test]
@@ -101,8 +117,7 @@ mod child {
 
         fill(&filler);
         report(store.check_disk_space().expect_err("the disk space check should fail"));
-        let (sender, receiver) = std::sync::mpsc::channel();
-        let first_held = write_until_held(&store, &sender);
+        let (first_held, first_outcome) = write_until_full(&store);
 
         // The disk is full, so the store queues all further writes in memory, in order, without
         // blocking the caller.
@@ -121,7 +136,7 @@ mod child {
         fs::remove_file(&filler).expect("removes");
         ticket.wait().expect("the write should succeed without a restart");
         unsynced.wait().expect("the unsynced write should succeed too");
-        assert_eq!(receiver.recv(), Ok(first_held));
+        assert!(matches!(first_outcome.recv(), Ok(Ok(()))));
         store.write_and_sync(Batch::new().put(SYNCED, "last", "x")).expect("writes work again");
         assert!(store.get(SYNCED, "late").expect("reads").is_some());
         store.check_disk_space().expect("the disk should have free space again");
@@ -139,6 +154,41 @@ mod child {
         report("done");
     }
 
+    /// Sets the number of threads that RocksDB has for flushes, and for compactions.
+    fn set_background_threads(count: i32) {
+        let mut environment = rocksdb::Env::new().expect("RocksDB should have an environment");
+        environment.set_high_priority_background_threads(count);
+        environment.set_low_priority_background_threads(count);
+    }
+
+    #[test]
+    #[ignore = "the other half of writes_wait_for_space_if_flush_fails_during_write_stall"]
+    fn outlives_a_failed_flush() {
+        let store = store().expect("the store should open");
+        let filler = store.dir().with_file_name("filler");
+
+        // Without flushes, 10 MiB fill both memtables, and RocksDB stalls the last writes.
+        set_background_threads(0);
+        for number in 0_u64..640 {
+            let batch = Batch::new().put(PLAIN, number.to_be_bytes(), vec![7; 1 << 14]);
+            store.write(batch).expect("the write should wait");
+        }
+        let last = Batch::new().put(SYNCED, "last", "x");
+        let ticket = store.write_synced(last).expect("the write should wait");
+
+        fill(&filler);
+        set_background_threads(1);
+        let deadline = Instant::now() + Duration::from_secs(60);
+        while !store.is_full() && Instant::now() < deadline {
+            std::thread::sleep(Duration::from_millis(5));
+        }
+        report(store.is_full());
+
+        fs::remove_file(&filler).expect("the file should be removed");
+        ticket.wait().expect("the write should succeed without a restart");
+        report(store.scan(PLAIN, []).count());
+    }
+
     #[test]
     #[ignore = "the other half of exceeded_quota_holds_writes_and_requires_reopen"]
     fn outlives_a_used_up_quota() {
@@ -149,22 +199,14 @@ mod child {
             .expect("the disk should have free space");
 
         fill(&filler);
-        let (sender, receiver) = std::sync::mpsc::channel();
-        let synced_sender = sender.clone();
-        let first_held = (0_u64..)
-            .find(|number| {
-                let batch = Batch::new().put(PLAIN, number.to_be_bytes(), vec![7; 1 << 14]);
-                let sender = sender.clone();
-                let callback = move |outcome| sender.send(outcome).expect("the test listens");
-                store.write_or_hold(batch, callback).expect("never fails") == Progress::Held
-            })
-            .expect("the quota is small");
+        let (first_held, first_outcome) = write_until_full(&store);
 
         // The quota is used up, so the store queues all further writes in memory and rejects new
         // work.
+        let (sender, late_outcome) = mpsc::channel();
         store
             .write_synced_then(Batch::new().put(SYNCED, "late", "x"), move |outcome| {
-                synced_sender.send(outcome).expect("the test listens");
+                sender.send(outcome).expect("the test listens");
             })
             .expect("waits");
         assert!(store.get(SYNCED, "kept").expect("reads should still work").is_some());
@@ -172,7 +214,7 @@ mod child {
         report(store.check_disk_space().expect_err("the quota should be exhausted"));
 
         fs::remove_file(&filler).expect("removes");
-        for _ in 0..2 {
+        for receiver in [first_outcome, late_outcome] {
             let outcome = receiver.recv().expect("the writer is notified");
             assert!(matches!(outcome, Err(WriteError::Refusing { .. })), "{outcome:?}");
         }
@@ -209,17 +251,7 @@ mod child {
             }
         }
 
-        let (sender, receiver) = std::sync::mpsc::channel();
-        for number in 0_u64.. {
-            let batch = Batch::new().put(PLAIN, number.to_be_bytes(), vec![7; 1 << 14]);
-            let sender = sender.clone();
-            let callback = move |outcome| sender.send(outcome).expect("the test should listen");
-            if store.write_or_hold(batch, callback).expect("the write should wait")
-                == Progress::Held
-            {
-                break;
-            }
-        }
+        let (_, receiver) = write_until_full(&store);
         report(store.check_disk_space().expect_err("the store should reject new work"));
 
         fs::remove_dir_all(&filler).expect("the files should be removed");
@@ -232,8 +264,8 @@ mod child {
     fn waits_on_a_full_disk_until_killed() {
         let store = store().expect("opens");
         fill(&store.dir().with_file_name("filler"));
-        let (sender, _receiver) = std::sync::mpsc::channel();
-        report(write_until_held(&store, &sender));
+        let (logged, _outcome) = write_until_full(&store);
+        report(logged);
         std::io::stdin().lines().next();
     }
 
@@ -284,7 +316,7 @@ mod child {
             .find_map(|_| {
                 let written = store.write_and_sync(Batch::new().put(SYNCED, "late", "x"));
                 // The store checks its directory only periodically.
-                std::thread::sleep(std::time::Duration::from_millis(5));
+                std::thread::sleep(Duration::from_millis(5));
                 written.err()
             })
             .expect("the store detects the missing directory");
@@ -439,6 +471,18 @@ fn writes_wait_for_space_on_full_disk() {
     assert!(full.contains("is full (") && full.contains("no restart is needed"), "{full}");
     assert_eq!(process.next_line().as_deref(), Some("done"));
     assert!(process.child.wait().expect("ends").success());
+}
+
+/// Regression test: the sync thread waited inside RocksDB for a flush that had failed, so the store
+/// neither noticed the full disk nor resumed.
+#[test]
+fn writes_wait_for_space_if_flush_fails_during_write_stall() {
+    let (_dir, mount_point, store) = temp_mount_point();
+    let mut process =
+        ChildProcess::start("outlives_a_failed_flush", &store, Some(&ext4(&mount_point)));
+
+    assert_eq!(process.next_line().as_deref(), Some("true"), "the store should be full");
+    assert_eq!(process.next_line().as_deref(), Some("640"), "all batches should be written");
 }
 
 /// Regression test: after RocksDB had failed to create a file, the store waited forever although
