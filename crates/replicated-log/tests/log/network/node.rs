@@ -224,3 +224,14 @@ pub fn leader_of(nodes: &BTreeMap<u64, Node>) -> u64 {
     });
     leader
 }
+
+/// Waits until all `nodes` follow one leader, and returns it. Before that, a node that is still
+/// campaigning can depose the leader.
+pub fn agreed_leader_of(nodes: &BTreeMap<u64, Node>) -> u64 {
+    let mut leader = 0;
+    wait_until("a leader that all nodes follow", || {
+        leader = leader_of(nodes);
+        nodes.values().all(|node| node.status().leader == Some(leader))
+    });
+    leader
+}

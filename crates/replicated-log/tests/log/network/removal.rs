@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use mezzo_replicated_log::{MembershipChange, Role};
 use tempfile::TempDir;
 
-use super::node::{Node, Wiring, leader_of, listen, listeners, payload, wait_until};
+use super::node::{Node, Wiring, agreed_leader_of, listen, listeners, payload, wait_until};
 
 #[test]
 fn node_learns_of_removal_that_it_never_received() {
@@ -18,7 +18,7 @@ fn node_learns_of_removal_that_it_never_received() {
     let mut nodes: BTreeMap<u64, Node> =
         listeners.into_iter().map(|(id, listener)| (id, start(id, listener))).collect();
 
-    let leader = leader_of(&nodes);
+    let leader = agreed_leader_of(&nodes);
     nodes[&leader].commit(1);
     wait_until("the first entry", || nodes.values().all(|node| node.has(&payload(1))));
 

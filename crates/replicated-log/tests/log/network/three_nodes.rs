@@ -6,7 +6,9 @@ use std::time::{Duration, Instant};
 use mezzo_replicated_log::{MembershipChange, ProposeError, Role};
 use tempfile::TempDir;
 
-use super::node::{Node, Wiring, leader_of, listen, listeners, payload, wait_until};
+use super::node::{
+    Node, Wiring, agreed_leader_of, leader_of, listen, listeners, payload, wait_until,
+};
 
 #[test]
 fn group_fails_over_readmits_old_leader_and_adds_fourth_node() {
@@ -23,7 +25,7 @@ fn group_fails_over_readmits_old_leader_and_adds_fourth_node() {
         nodes.insert(id, Node::start(id, &founders, dir, wiring(), listener));
     }
 
-    let first_leader = leader_of(&nodes);
+    let first_leader = agreed_leader_of(&nodes);
     for token in 1..20 {
         nodes[&first_leader].commit(token);
     }
@@ -31,7 +33,7 @@ fn group_fails_over_readmits_old_leader_and_adds_fourth_node() {
 
     let start = Instant::now();
     nodes.remove(&first_leader).expect("leads").kill();
-    let second_leader = leader_of(&nodes);
+    let second_leader = agreed_leader_of(&nodes);
     nodes[&second_leader].commit(20);
     // The election timeout is at least five seconds, so a faster failover shows that the broken
     // connection triggered the election.
