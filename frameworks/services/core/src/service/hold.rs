@@ -53,7 +53,7 @@ impl Service {
         }
     }
 
-    /// Returns the parameter for the retention of backups, if it may be shorter than the user wants.
+    /// Returns the parameter for the retention of backups, if it may be shorter than intended.
     pub(super) fn doubtful_retention(&self) -> Option<&str> {
         if self.is_retention_in_doubt { self.definition.package.retention() } else { None }
     }
