@@ -84,7 +84,7 @@ const PRIVILEGED: &[Group] = &[
         description: "the unit tests of log rotation and of stored disk limits",
         requirement: Requirement::ExtendedAttributes,
         filterset: "package(mezzo-agent-containerizer)
-            & test(/^sandbox::(log|rotation)::tests::|::limit_of_executor_grows/)",
+            & test(/^sandbox::(log|rotation)::tests::|::(limit_of_executor_grows|times_survive_rotation)/)",
     },
 ];
 
