@@ -293,7 +293,13 @@ impl GroupCommit {
 
         let mut options = WriteOptions::default();
         options.set_no_slowdown(true);
-        self.db.write_opt(write_batch, &options)
+        let outcome = self.db.write_opt(write_batch, &options);
+
+        // The marker was not written, so the next write must carry it.
+        if outcome.is_err() && mark.is_some() {
+            self.state.lock().marked_sequence = 0;
+        }
+        outcome
     }
 
     /// Classifies a temporary out-of-space error. Any other error is recorded as fatal and
@@ -608,7 +614,8 @@ impl GroupCommit {
                     "the disk has free space again: the store resumes writing"
                 );
             }
-            Err(error) if is_write_stall(&error) => {}
+            // Time in a write stall does not count towards `RESUME_TIMEOUT`.
+            Err(error) if is_write_stall(&error) => self.state.lock().space_since = None,
             // RocksDB still refuses to write. Keep waiting if the cause is a lack of space, unless
             // space has been free for longer than `RESUME_TIMEOUT`. Any other error is fatal.
             Err(error) => {
@@ -641,7 +648,8 @@ impl GroupCommit {
     }
 
     /// Writes the batches that were queued in memory while the disk was full or slow, oldest first.
-    /// Batches that arrive meanwhile are added to the same queue.
+    /// Batches that arrive meanwhile are added to the same queue. Returns at the first batch that
+    /// RocksDB refuses.
     fn drain(&self) {
         loop {
             let mut state = self.state.lock();
@@ -655,8 +663,11 @@ impl GroupCommit {
             match self.put(&batch, mark) {
                 Ok(()) => self.on_logged(notification),
                 Err(error) if is_write_stall(&error) => {
-                    self.state.lock().held.push_front(batch, notification);
-                    std::thread::sleep(WRITE_STALL_INTERVAL);
+                    let mut state = self.state.lock();
+                    state.held.push_front(batch, notification);
+                    state.draining = false;
+                    self.wait_in_write_stall(state);
+                    return;
                 }
                 Err(error) => {
                     let outcome = self.out_of_space(error);
@@ -669,6 +680,17 @@ impl GroupCommit {
                     return;
                 }
             }
+        }
+    }
+
+    /// Pauses before the next attempt to write. A stall can last long, so the batches that reached
+    /// the WAL before it are synced first.
+    fn wait_in_write_stall<'a>(&'a self, state: MutexGuard<'a, State>) {
+        if state.dirty_since.is_some() {
+            self.sync_round(state);
+        } else {
+            drop(state);
+            std::thread::sleep(WRITE_STALL_INTERVAL);
         }
     }
 

@@ -18,6 +18,10 @@ const ALL_WRITE_BUFFERS_BYTES: usize = 24 << 20;
 /// time.
 const WAL_BYTES: u64 = 32 << 20;
 
+/// Number of level-0 files of a column family at which RocksDB stops writes until a compaction has
+/// ended. This is RocksDB's default.
+const LEVEL_ZERO_FILES: i32 = 36;
+
 /// Maximum number of SST files that RocksDB keeps open. Bounds its file descriptors and its table
 /// cache.
 const OPEN_FILES: i32 = 64;
@@ -80,6 +84,10 @@ pub(crate) fn family(cache: &Cache) -> Options {
     options.set_write_buffer_size(WRITE_BUFFER_BYTES);
     options.set_max_write_buffer_number(WRITE_BUFFERS);
     options.set_block_based_table_factory(&blocks);
+    // Stop writes without throttling them first. The throttle charges a write each time it refuses
+    // it, so a large batch that the store retries would never pass.
+    options.set_level_zero_slowdown_writes_trigger(LEVEL_ZERO_FILES);
+    options.set_level_zero_stop_writes_trigger(LEVEL_ZERO_FILES);
     // Disable compression. RocksDB defaults to Snappy if it was built with Snappy. Packaged builds
     // lack Snappy, but must be able to read stores that development builds wrote.
     options.set_compression_type(DBCompressionType::None);

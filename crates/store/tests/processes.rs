@@ -22,6 +22,9 @@ const DIRECTORY: &str = "MEZZO_STORE_CHILD";
 /// Prefix of lines for the parent, to separate them from the test harness's output.
 const OUTPUT_PREFIX: &str = "child: ";
 
+/// Time after which a child reports that the store has not reacted.
+const TIMEOUT: Duration = Duration::from_secs(60);
+
 fn layout() -> Layout {
     Layout::new("test", 1, [SYNCED, PLAIN])
 }
@@ -155,10 +158,70 @@ mod child {
     }
 
     /// Sets the number of threads that RocksDB has for flushes, and for compactions.
-    fn set_background_threads(count: i32) {
+    fn set_background_threads(flushes: i32, compactions: i32) {
         let mut environment = rocksdb::Env::new().expect("RocksDB should have an environment");
-        environment.set_high_priority_background_threads(count);
-        environment.set_low_priority_background_threads(count);
+        environment.set_high_priority_background_threads(flushes);
+        environment.set_low_priority_background_threads(compactions);
+    }
+
+    /// Turns flushes off and writes 640 batches. Their 10 MiB fill both memtables, so RocksDB
+    /// stalls the last ones.
+    fn stall_writes(store: &Store) {
+        set_background_threads(0, 0);
+        for number in 0_u64..640 {
+            let batch = Batch::new().put(PLAIN, number.to_be_bytes(), vec![7; 1 << 14]);
+            store.write(batch).expect("the write should wait");
+        }
+    }
+
+    /// Writes a batch of `bytes` bytes, and returns a receiver for the outcome of its sync.
+    fn write_synced(store: &Store, number: u64, bytes: usize) -> Receiver<Result<(), WriteError>> {
+        let (sender, receiver) = mpsc::channel();
+        let batch = Batch::new().put(PLAIN, number.to_be_bytes(), vec![7; bytes]);
+        let callback = move |outcome| {
+            // The test may have stopped waiting.
+            let _ = sender.send(outcome);
+        };
+        store.write_synced_then(batch, callback).expect("the write should be accepted");
+        receiver
+    }
+
+    #[test]
+    #[ignore = "the other half of large_writes_pass_while_compactions_lag"]
+    fn writes_without_compactions() {
+        let store = store().expect("the store should open");
+        set_background_threads(1, 0);
+
+        // 100 MiB make about 25 level-0 files. By default, RocksDB throttles writes from 20 on.
+        let written = (0..200)
+            .map(|number| write_synced(&store, number, 1 << 19).recv_timeout(TIMEOUT))
+            .take_while(|outcome| matches!(outcome, Ok(Ok(()))))
+            .count();
+        report(written);
+    }
+
+    #[test]
+    #[ignore = "the other half of earlier_writes_are_synced_during_write_stall"]
+    fn syncs_during_a_stall() {
+        let store = store().expect("the store should open");
+        set_background_threads(0, 0);
+
+        // The last batch that RocksDB accepts is not synced yet when the stall begins.
+        let outcomes: Vec<_> =
+            (0..640).map(|number| write_synced(&store, number, 1 << 14)).collect();
+        let logged = store.scan(PLAIN, []).count();
+        report(matches!(outcomes[logged - 1].recv_timeout(TIMEOUT), Ok(Ok(()))));
+    }
+
+    #[test]
+    #[ignore = "the other half of held_writes_fail_if_queue_overflows_during_write_stall"]
+    fn stalls_without_end() {
+        let store = store().expect("the store should open");
+        stall_writes(&store);
+        let held = write_synced(&store, 640, 1);
+
+        while store.write(Batch::new().put(PLAIN, "overflow", "x")).is_ok() {}
+        report(matches!(held.recv_timeout(TIMEOUT), Ok(Err(WriteError::Refusing { .. }))));
     }
 
     #[test]
@@ -167,18 +230,13 @@ mod child {
         let store = store().expect("the store should open");
         let filler = store.dir().with_file_name("filler");
 
-        // Without flushes, 10 MiB fill both memtables, and RocksDB stalls the last writes.
-        set_background_threads(0);
-        for number in 0_u64..640 {
-            let batch = Batch::new().put(PLAIN, number.to_be_bytes(), vec![7; 1 << 14]);
-            store.write(batch).expect("the write should wait");
-        }
+        stall_writes(&store);
         let last = Batch::new().put(SYNCED, "last", "x");
         let ticket = store.write_synced(last).expect("the write should wait");
 
         fill(&filler);
-        set_background_threads(1);
-        let deadline = Instant::now() + Duration::from_secs(60);
+        set_background_threads(1, 1);
+        let deadline = Instant::now() + TIMEOUT;
         while !store.is_full() && Instant::now() < deadline {
             std::thread::sleep(Duration::from_millis(5));
         }
@@ -483,6 +541,27 @@ fn writes_wait_for_space_if_flush_fails_during_write_stall() {
 
     assert_eq!(process.next_line().as_deref(), Some("true"), "the store should be full");
     assert_eq!(process.next_line().as_deref(), Some("640"), "all batches should be written");
+}
+
+#[test]
+fn large_writes_pass_while_compactions_lag() {
+    let dir = TempDir::new().expect("a directory");
+    let mut process = ChildProcess::start("writes_without_compactions", dir.path(), None);
+    assert_eq!(process.next_line().as_deref(), Some("200"), "all batches should be written");
+}
+
+#[test]
+fn earlier_writes_are_synced_during_write_stall() {
+    let dir = TempDir::new().expect("a directory");
+    let mut process = ChildProcess::start("syncs_during_a_stall", dir.path(), None);
+    assert_eq!(process.next_line().as_deref(), Some("true"), "the batch should be synced");
+}
+
+#[test]
+fn held_writes_fail_if_queue_overflows_during_write_stall() {
+    let dir = TempDir::new().expect("a directory");
+    let mut process = ChildProcess::start("stalls_without_end", dir.path(), None);
+    assert_eq!(process.next_line().as_deref(), Some("true"), "the held batch should fail");
 }
 
 /// Regression test: after RocksDB had failed to create a file, the store waited forever although
