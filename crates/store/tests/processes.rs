@@ -234,6 +234,8 @@ mod child {
         let last = Batch::new().put(SYNCED, "last", "x");
         let ticket = store.write_synced(last).expect("the write should wait");
 
+        // A late sync would otherwise delete the reserve file, and so make room for the flush.
+        fs::remove_file(store.dir().join("mezzo.reserve")).expect("the reserve should exist");
         fill(&filler);
         set_background_threads(1, 1);
         let deadline = Instant::now() + TIMEOUT;
