@@ -37,6 +37,7 @@ pub(super) fn check_guarantees(world: &World) -> Result<(), Failure> {
             let may_start = has_idle_volume(scheduler, app, machine)
                 || wants_new_instance(scheduler, &capacity, app, machine)
                     && !(app.is_resident() && may_find_volumes)
+                    && !may_meet_unknown_writer(scheduler, app, machine)
                     && is_entitled(&capacity, app, machine);
             if may_start {
                 let explanation = scheduler.explain(now(world.now_ns), &app.id, |_| true);
@@ -103,6 +104,13 @@ fn wants_new_instance(
         None => capacity.task_count(&app.id),
     };
     is_allowed && count < app.instances as usize
+}
+
+/// Returns whether the app writes volumes on a machine on which a held app of its project runs. A
+/// task that the backup lacks may write the same volumes.
+fn may_meet_unknown_writer(scheduler: &Scheduler, app: &App, machine: &Machine) -> bool {
+    let is_held_sibling = |id: &PathId| id.parent() == app.id.parent() && scheduler.is_held(id);
+    app.writes_mounts() && machine.tasks.iter().any(|task| is_held_sibling(&task.app))
 }
 
 /// Returns the number of the app's instances that can mount their volumes on the machine.
