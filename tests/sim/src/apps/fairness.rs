@@ -26,17 +26,21 @@ use crate::world::{SimEvent, World};
 pub(super) fn check_guarantees(world: &World) -> Result<(), Failure> {
     let Some(scheduler) = world.app_scheduler() else { return Ok(()) };
     let capacity = Capacity::new(world);
-    // After a restore, a missing agent may still bring the volumes that an app lacks.
-    let may_find_volumes = scheduler.is_recovering(now(world.now_ns))
-        && world.log.registry.agents.values().any(|agent| agent.state() == State::Unreachable);
+    // After a restore, a missing agent may have the volumes that an app lacks, or newer ones.
+    let registry = &world.log.registry;
+    let may_find_volumes = registry.counters.restored_revision > 0
+        && registry.agents.values().any(|agent| agent.state() == State::Unreachable);
 
     for app in
         scheduler.catalog().apps(&PathId::root()).filter(|app| needs_only_cpus(scheduler, app))
     {
+        if may_find_volumes && (app.is_resident() || app.has_mounts()) {
+            continue;
+        }
+
         for machine in capacity.machines.iter().filter(|machine| machine.is_open) {
             let may_start = has_idle_volume(scheduler, app, machine)
                 || wants_new_instance(scheduler, &capacity, app, machine)
-                    && !(app.is_resident() && may_find_volumes)
                     && !may_meet_unknown_writer(scheduler, app, machine)
                     && is_entitled(&capacity, app, machine);
             if may_start {
