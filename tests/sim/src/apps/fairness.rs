@@ -216,7 +216,11 @@ fn has_claimant(world: &World) -> bool {
     let capacity = Capacity::new(world);
     let queued = Vec::from_iter(scheduler.queue(now(world.now_ns)).map(|entry| &entry.app.id));
     scheduler.catalog().apps(&PathId::root()).any(|app| {
+        // An app that stops before it moves first waits for room, outside the queue.
+        let mut closed = capacity.machines.iter().filter(|machine| !machine.is_open);
+        let must_move = closed.any(|machine| machine.task_count(&app.id) > 0);
         let is_waiting = queued.contains(&&app.id)
+            || must_move
             || app.mezzo.instances.is_some()
             || capacity.task_count(&app.id) < scheduler.instances(&app.id).count();
         is_waiting && thousandths(app.cpus) <= capacity.unmet_guarantee(&app.role)
