@@ -78,7 +78,7 @@ impl ImagePreparer {
                 outcome: Outcome::Done.into(),
                 digest: digest.unwrap_or_default(),
                 details,
-                message: String::new(),
+                ..PrepareImageResponse::default()
             },
             Err(error) => PrepareImageResponse {
                 outcome: error.outcome().into(),

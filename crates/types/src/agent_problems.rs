@@ -10,7 +10,7 @@ use mezzo_proto::v1::agent_problem::Kind;
 use crate::{CLUSTER_NETWORK, NetworkMode};
 
 /// Limits on the problems of one agent, which the master keeps in memory and sends to schedulers.
-const PROBLEMS_MAX: usize = 5;
+const PROBLEMS_MAX: usize = 6;
 const MESSAGE_BYTES_MAX: usize = 1024;
 const NETWORK_BYTES_MAX: usize = 64;
 
@@ -20,6 +20,8 @@ const NETWORK_BYTES_MAX: usize = 64;
 pub enum ProblemKind {
     /// The agent refuses new tasks without a persistent volume, because its disk is nearly full.
     Disk,
+    /// The agent refuses all new tasks, because the disk of its store is full.
+    FullDisk,
     /// The network with this name is broken.
     Network(String),
     /// The network with this name has a fault, but should still get new tasks.
@@ -34,7 +36,7 @@ impl ProblemKind {
     /// Returns whether a new task with this network should avoid the agent.
     pub fn excludes(&self, network: &NetworkMode) -> bool {
         match self {
-            Self::Disk => true,
+            Self::Disk | Self::FullDisk => true,
             Self::Network(name) if name == CLUSTER_NETWORK => network.joins_cluster(),
             Self::Network(name) => network.networks().iter().any(|joined| joined.name == *name),
             Self::DegradedNetwork(_) | Self::UnprotectedPorts | Self::Memory => false,
@@ -46,6 +48,7 @@ impl fmt::Display for ProblemKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Disk => write!(f, "the disk is nearly full"),
+            Self::FullDisk => write!(f, "the disk is full"),
             Self::Network(name) => write!(f, "the network '{name}' is broken"),
             Self::DegradedNetwork(name) => write!(f, "the network '{name}' is degraded"),
             Self::UnprotectedPorts => write!(f, "the offered ports are not protected"),
@@ -68,6 +71,7 @@ impl AgentProblems {
             let kind = match problem.kind() {
                 Kind::Unknown => continue,
                 Kind::Disk => ProblemKind::Disk,
+                Kind::FullDisk => ProblemKind::FullDisk,
                 Kind::Network => ProblemKind::Network(network),
                 Kind::DegradedNetwork => ProblemKind::DegradedNetwork(network),
                 Kind::UnprotectedPorts => ProblemKind::UnprotectedPorts,
@@ -83,6 +87,7 @@ impl AgentProblems {
         let problems = self.iter().map(|(kind, message)| {
             let (kind, network) = match kind {
                 ProblemKind::Disk => (Kind::Disk, None),
+                ProblemKind::FullDisk => (Kind::FullDisk, None),
                 ProblemKind::Network(name) => (Kind::Network, Some(name.clone())),
                 ProblemKind::DegradedNetwork(name) => (Kind::DegradedNetwork, Some(name.clone())),
                 ProblemKind::UnprotectedPorts => (Kind::UnprotectedPorts, None),
@@ -100,6 +105,20 @@ impl AgentProblems {
             None => self.0.remove(&kind),
         };
         former.as_deref() != message
+    }
+
+    /// Returns the message of a problem.
+    pub fn get(&self, kind: &ProblemKind) -> Option<&str> {
+        self.0.get(kind).map(AsRef::as_ref)
+    }
+
+    /// Returns the problem for which the agent refuses a launch. The agent and the schedulers both
+    /// decide with this function. A task with volumes cannot go to another agent, so it may use the
+    /// reserve of a nearly full disk.
+    pub fn refusal(&self, has_volumes: bool) -> Option<(ProblemKind, &str)> {
+        let find = |kind: ProblemKind| self.get(&kind).map(|message| (kind, message));
+        let full = find(ProblemKind::FullDisk);
+        if has_volumes { full } else { full.or_else(|| find(ProblemKind::Disk)) }
     }
 
     /// Gives all problems the same message.

@@ -45,7 +45,7 @@ pub(crate) fn survey(survey: &mut Survey, info: &AgentInfo, conditions: &Conditi
     let machine = name_of(info);
     for (kind, message) in conditions.problems(info).iter() {
         let key = match kind {
-            ProblemKind::Disk => format!("agent/{host}/disk"),
+            ProblemKind::Disk | ProblemKind::FullDisk => format!("agent/{host}/disk"),
             ProblemKind::Network(name) | ProblemKind::DegradedNetwork(name) => {
                 format!("agent/{host}/network/{name}")
             }
@@ -71,6 +71,10 @@ fn warning(kind: &ProblemKind, message: &str, hosts: &[&str]) -> Finding {
         ProblemKind::Disk => {
             Check("disks").warning(format!("{problem}, so new tasks cannot start there"), message)
         }
+        ProblemKind::FullDisk => Check("disks").warning(
+            format!("{problem}, so no task can start there, and updates wait"),
+            message,
+        ),
         ProblemKind::Network(_) => Check("networks").warning(
             format!("{problem}, so new tasks that need it are not placed there"),
             format!("on the agent's machine, {message}; to place tasks there anyway, give the agent --tolerate-broken-networks"),

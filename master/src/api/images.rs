@@ -1,5 +1,5 @@
-//! The gRPC service with which a scheduler has an agent resolve or download an image. The calls
-//! bypass the leader loop, and the master stores nothing.
+//! The gRPC service with which a scheduler has an agent resolve or download an image, or check a
+//! launch. The calls bypass the leader loop, and the master stores nothing.
 //!
 //! `slots` limits the calls, `agents` chooses the agents, and `link` talks to one agent.
 
@@ -59,7 +59,7 @@ impl Images for Api {
         check(&caller, &request).map_err(to_grpc)?;
 
         let memory = self.budget.charge(memory_of(&request))?;
-        let PrepareImageRequest { role, image, download, agent_ids, inspect } = request;
+        let PrepareImageRequest { role, image, download, agent_ids, inspect, launch } = request;
         let principal = caller.principal().unwrap_or_default();
         let slot = match self.slots.take(&principal, &role) {
             Ok(slot) => slot,
@@ -68,12 +68,21 @@ impl Images for Api {
 
         // The agent goes on if the caller leaves, so a separate task holds the slot until the end.
         let agents = self.agents.clone();
-        let request =
-            PrepareImage { principal, role, image, download, inspect, ..PrepareImage::default() };
+        let request = PrepareImage {
+            principal,
+            role,
+            image,
+            download,
+            inspect,
+            launch,
+            ..PrepareImage::default()
+        };
         let call = tokio::spawn(async move {
             let _held = (slot, memory);
             match &agent_ids[..] {
-                [agent_id] if download => agents.download(request, agent_id).await,
+                [agent_id] if download || request.launch.is_some() => {
+                    agents.download(request, agent_id).await
+                }
                 preferred => agents.resolve(request, preferred).await,
             }
         });
@@ -89,13 +98,13 @@ fn check(caller: &Caller, request: &PrepareImageRequest) -> Result<(), Refusal> 
     caller.check(Action::RegisterFrameworks, Some(&request.role))?;
     validate_role(&request.role).map_err(Refusal::invalid)?;
 
-    if request.image.is_none() {
+    if request.image.is_none() && request.launch.is_none() {
         return Err(Refusal::missing("image"));
     }
     let count = request.agent_ids.len();
-    if request.download && count != 1 {
+    if (request.download || request.launch.is_some()) && count != 1 {
         return Err(Refusal::invalid(format!(
-            "agent_ids has {count} entries: a download needs exactly one agent"
+            "agent_ids has {count} entries: a download or a launch needs exactly one agent"
         )));
     }
     Ok(())

@@ -150,7 +150,8 @@ impl ImageAnswers {
 
 /// A scheduler appends the digest to an image's name, so an agent must not return any other text.
 fn validate(response: &PrepareImageResponse) -> Answer {
-    let PrepareImageResponse { digest, message, details, .. } = response;
+    let PrepareImageResponse { digest, message, details, refusal, .. } = response;
+    let shortened = |text: &str| text[..text.floor_char_boundary(MESSAGE_BYTES_MAX)].to_owned();
     let volumes = details.as_ref().map_or(&[][..], |details| &details.volumes);
     if volumes.len() > VOLUMES_MAX
         || volumes.iter().map(String::len).sum::<usize>() > VOLUMES_BYTES_MAX
@@ -164,11 +165,9 @@ fn validate(response: &PrepareImageResponse) -> Answer {
             digest: digest.clone(),
             details: details.clone(),
             message: String::new(),
+            refusal: shortened(refusal),
         }),
         Outcome::Done => Err(PrepareError::MalformedDigest),
-        outcome => {
-            let message = message[..message.floor_char_boundary(MESSAGE_BYTES_MAX)].to_owned();
-            Err(PrepareError::Reported { outcome, message })
-        }
+        outcome => Err(PrepareError::Reported { outcome, message: shortened(message) }),
     }
 }

@@ -1,4 +1,5 @@
-//! Lets agents resolve and download images before a launch. A Mezzo extension that requires gRPC.
+//! Lets agents resolve and download images, and check a launch beforehand. A Mezzo extension that
+//! requires gRPC.
 
 use std::time::Duration;
 
@@ -13,7 +14,7 @@ use crate::error::OperatorError;
 use crate::v1;
 use crate::v1::master::images_client::ImagesClient;
 use crate::v1::master::prepare_image_response::Outcome;
-use crate::v1::master::{ImageDetails, PrepareImageRequest, PrepareImageResponse};
+use crate::v1::master::{ImageDetails, LaunchCheck, PrepareImageRequest, PrepareImageResponse};
 
 const CALL: &str = "PrepareImage";
 
@@ -111,6 +112,27 @@ impl Master {
         };
         self.prepare_image(request, PULL_TIMEOUT).await?;
         Ok(())
+    }
+
+    /// Returns the reason why `agent` would now refuse a launch in `role`, if it knows one. The call
+    /// ends within 10 s.
+    ///
+    /// # Errors
+    /// The agent has not answered the question.
+    pub async fn check_launch(
+        &self,
+        role: &str,
+        launch: LaunchCheck,
+        agent: &AgentId,
+    ) -> Result<Option<String>, ImageError> {
+        let request = PrepareImageRequest {
+            role: role.to_owned(),
+            agent_ids: vec![agent.to_string()],
+            launch: Some(launch),
+            ..PrepareImageRequest::default()
+        };
+        let refusal = self.prepare_image(request, RESOLVE_TIMEOUT).await?.refusal;
+        Ok((!refusal.is_empty()).then_some(refusal))
     }
 
     /// Returns the response if its outcome is DONE.
