@@ -25,7 +25,7 @@ use std::path::{Path, PathBuf};
 
 use mezzo_agent_core::{Change, Checkpoint, DescriptionKey};
 use mezzo_proto::storage::v1::{LastLaunch, ResourcesRecord, UpdateRecord};
-use mezzo_store::{Batch, Layout, OpenError, Progress, ReadError, Shortage, Store, WriteError};
+use mezzo_store::{Batch, Layout, OpenError, Progress, ReadError, Store, WriteError};
 use mezzo_types::{ExecutorId, FrameworkId, TaskId};
 use prost::Message;
 
@@ -208,11 +208,6 @@ impl CheckpointStore {
         done: impl FnOnce(Result<(), WriteError>) + Send + 'static,
     ) -> Result<(), WriteError> {
         self.store.write_synced_then(batch, done)
-    }
-
-    /// Returns a description of the disk space shortage if the disk is too full to accept new work.
-    pub(crate) fn shortage(&self) -> Option<Shortage> {
-        self.store.check_disk_space().err()
     }
 
     /// The store itself, for its metrics.

@@ -44,6 +44,7 @@ use crate::link::{LinkEvent, LinkHandle};
 use crate::log_shipping::LogShipper;
 use crate::metrics::launch_times::LaunchTimes;
 use crate::shutdown::server::{Request, ShutdownServer};
+use crate::store_disk::StoreDisk;
 use crate::view::View;
 
 /// Capacity of the container event queue; senders wait when it is full.
@@ -104,6 +105,7 @@ pub(crate) struct Agent {
     pub(crate) core: Core,
     pub(crate) clock: Clock,
     pub(crate) records: CheckpointStore,
+    pub(crate) store_disk: StoreDisk,
     pub(crate) containers: Containerizer,
     pub(crate) view: View,
     pub(crate) statistics: watch::Sender<Statistics>,
@@ -138,9 +140,6 @@ struct EventLoop {
     volume_creator: VolumeCreator,
     cpu_sampler: CpuSampler,
     sync_progress: watch::Sender<SyncProgress>,
-    /// True if the last `Input::DiskSpace` told the core that the disk has too little space for new
-    /// work.
-    is_disk_short: bool,
     full_disk: FullDisk,
     left: Option<Option<String>>,
     /// True if an effect completed synchronously and its result was passed to the core. The core
@@ -270,7 +269,6 @@ impl EventLoop {
             received_bytes: 0,
             bytes_since_write: 0,
             sync_progress,
-            is_disk_short: false,
             full_disk: FullDisk::default(),
             left: None,
             needs_poll: false,

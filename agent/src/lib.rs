@@ -35,6 +35,7 @@ mod nested;
 mod offline;
 mod shutdown;
 mod start;
+mod store_disk;
 mod view;
 
 pub use api::RoutesError;

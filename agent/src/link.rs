@@ -2,7 +2,7 @@
 
 pub(crate) mod dial;
 mod heartbeats;
-mod image_requests;
+pub(crate) mod image_requests;
 pub(crate) mod local_masters;
 mod new_leader;
 mod outgoing;
@@ -13,7 +13,6 @@ use std::time::Duration;
 use futures::TryFutureExt;
 use hyper_util::rt::TokioIo;
 use mezzo_access::{AuthChannel, Identity, ServerKind};
-use mezzo_agent_containerizer::ImagePreparer;
 use mezzo_agent_core::LinkId;
 use mezzo_discovery::{
     Address, Detector, DetectorSettings, Dialer, LEADER_METADATA, Locator, LocatorError, Pauses,
@@ -30,7 +29,7 @@ use tracing::{Instrument, Span, field};
 use crate::dns::MasterDirectory;
 use crate::link::dial::dial;
 use crate::link::heartbeats::Heartbeats;
-use crate::link::image_requests::ImageRequests;
+use crate::link::image_requests::{ImageRequests, Responder};
 use crate::link::local_masters::LocalMasters;
 use crate::link::new_leader::{wait_for_announcement, wait_for_successor};
 pub(crate) use crate::link::outgoing::LinkHandle;
@@ -162,7 +161,7 @@ impl Masters {
 pub(crate) async fn keep_connected(
     masters: Masters,
     local: LocalMasters,
-    images: ImagePreparer,
+    images: Responder,
     events: mpsc::Sender<LinkEvent>,
     host: watch::Sender<String>,
 ) {
@@ -509,8 +508,6 @@ async fn forward(
 #[cfg(test)]
 mod tests {
     use futures::StreamExt;
-    use mezzo_agent_containerizer::secrets::Secrets;
-    use mezzo_agent_images::{Images, ImagesConfig};
     use mezzo_proto::internal::v1::{AgentToMaster, Heartbeat};
 
     use super::*;
@@ -608,8 +605,7 @@ mod tests {
         let (events, inbox) = mpsc::channel(1);
         let (host, _) = watch::channel(String::new());
         let local = LocalMasters::new(None, None);
-        let images = Images::new(ImagesConfig::new("/nonexistent"));
-        let images = ImagePreparer::new(images, Secrets::Disabled);
+        let images: Responder = Arc::new(|_| Box::pin(std::future::pending()));
         let masters = parse_masters(masters).unwrap();
         (inbox, tokio::spawn(keep_connected(masters, local, images, events, host)))
     }

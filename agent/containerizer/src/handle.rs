@@ -19,6 +19,7 @@ use mezzo_agent_images::Images;
 use mezzo_agent_network::ClusterNetwork;
 use mezzo_proto::storage::v1::ContainerRecord;
 use mezzo_proto::v1::NetworkInfo;
+use mezzo_proto::v1::master::LaunchCheck;
 use mezzo_telemetry::{Counter, chain};
 use mezzo_types::{
     AgentId, AgentProblems, ContainerId, ExecutorId, FrameworkId, ProblemKind, Resources,
@@ -469,6 +470,20 @@ impl Containerizer {
     /// Adds to the [`problems`](Self::problems) that a task can bind the ports of other tasks.
     pub fn report_unprotected_ports(&self, remedy: String) {
         self.shared.problems.set(ProblemKind::UnprotectedPorts, Some(remedy));
+    }
+
+    /// Adds to the [`problems`](Self::problems) that the store's disk is full, or ends that problem.
+    pub fn report_full_disk(&self, message: Option<String>) {
+        self.shared.problems.set(ProblemKind::FullDisk, message);
+    }
+
+    /// Returns the reason why a launch in `role` would be refused now, if a reason is known.
+    pub async fn refusal(&self, role: String, launch: LaunchCheck) -> Option<String> {
+        let shared = Arc::clone(&self.shared);
+        let checked =
+            blocking::spawn(move || crate::launch::refusal::check(&shared, &role, &launch));
+        let error = checked.await.ok()?.err()?;
+        Some(mezzo_telemetry::chain(&*error).to_string())
     }
 
     pub fn runtime_dir(&self) -> &Path {

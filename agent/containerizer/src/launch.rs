@@ -11,8 +11,8 @@
 //! 4. [`start`](start::start) sends the request to the launcher. A pod skips this step. If a view
 //!    asks for a pause, the volume's writers are frozen just before.
 //!
-//! Each step declares the services that it needs. Only this file and `parent` take them from
-//! [`Shared`].
+//! Each step declares the services that it needs. Only this file, `parent` and `refusal` take them
+//! from [`Shared`].
 
 mod command;
 mod environment;
@@ -30,6 +30,7 @@ mod parent;
 mod prepare;
 mod provision;
 mod pull;
+pub(crate) mod refusal;
 mod rootfs;
 mod rootless;
 mod secret_files;

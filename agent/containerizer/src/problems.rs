@@ -31,6 +31,10 @@ impl Problems {
         self.current.send_if_modified(|problems| problems.set(kind, message.as_deref()));
     }
 
+    pub(crate) fn current(&self) -> AgentProblems {
+        self.current.borrow().clone()
+    }
+
     pub(crate) fn subscribe(&self) -> watch::Receiver<AgentProblems> {
         self.current.subscribe()
     }

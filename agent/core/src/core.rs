@@ -50,9 +50,6 @@ pub struct Core {
     pub(crate) problems: Problems,
     /// `None` unless the machine is shutting down.
     pub(crate) shutdown: Option<ShutdownStage>,
-    /// The error message with which the agent rejects launches and operations while its disk is
-    /// full; otherwise `None`.
-    pub(crate) disk_shortage: Option<String>,
     /// Time of the latest [`Input::PortOverloaded`].
     pub(crate) overloaded_at: Option<Now>,
     pub(crate) ids: IdSource,
@@ -87,7 +84,6 @@ impl Core {
             departure: Departure::default(),
             problems: Problems::default(),
             shutdown: None,
-            disk_shortage: None,
             overloaded_at: None,
             ids: IdSource::new(seed),
             statistics: Statistics::default(),
@@ -112,7 +108,6 @@ impl Core {
                 self.volumes_made(now, operation, Err(OperationError::Host { message }));
             }
             Input::CpuSampled(samples) => self.cpu_sampled(now, &samples),
-            Input::DiskSpace { shortage } => self.disk_shortage = shortage,
             Input::Problems(problems) => self.set_problems(problems),
             Input::PortOverloaded => self.overloaded_at = Some(now),
             Input::Leave => self.leave(now, None),

@@ -64,11 +64,6 @@ pub enum Input {
     },
     /// The result of `SampleCpu`. Containers that cannot be measured are missing.
     CpuSampled(BTreeMap<ContainerId, CpuSample>),
-    /// Free disk space changed. While the disk is full, `shortage` is the message for rejected
-    /// launches and operations.
-    DiskSpace {
-        shortage: Option<String>,
-    },
     /// The agent has turned away or delayed connections or calls, or ephemeral ports are scarce, so
     /// executors may have been unable to subscribe. The shell reports an overload before it calls
     /// [`Core::handle_timeout`](crate::Core::handle_timeout).

@@ -87,10 +87,10 @@ impl Core {
         }
         let operation = ResourceOperation::from_proto(info)?.unallocated();
         // A full disk rejects every operation except DESTROY, which frees disk space.
-        if let Some(shortage) = &self.disk_shortage
+        if let Some(shortage) = self.problems.full_disk()
             && !matches!(operation, ResourceOperation::Destroy { .. })
         {
-            return Err(OperationError::Host { message: shortage.clone() });
+            return Err(OperationError::Host { message: shortage.to_owned() });
         }
 
         let total = self.operations.total().convert(&operation.conversions());

@@ -18,19 +18,17 @@ pub(crate) struct Problems {
 }
 
 impl Problems {
-    /// Refuses a launch with these `resources` while the disk is nearly full. A launch with a
-    /// persistent volume passes, because it cannot go to another agent.
-    pub(crate) fn check_disk<'a>(
-        &self,
-        resources: impl IntoIterator<Item = &'a v1::Resource>,
-    ) -> Result<(), Failure> {
-        let mut disks = resources.into_iter().filter_map(|resource| resource.disk.as_ref());
-        match self.current.iter().find(|(kind, _)| **kind == ProblemKind::Disk) {
-            Some((_, message)) if disks.all(|disk| disk.persistence.is_none()) => {
-                Err(Failure::dropped(Reason::ContainerLaunchFailed, message))
-            }
-            _ => Ok(()),
+    /// Refuses a launch that a problem forbids.
+    pub(crate) fn check_launch(&self, has_volumes: bool) -> Result<(), Failure> {
+        match self.current.refusal(has_volumes) {
+            Some((_, message)) => Err(Failure::dropped(Reason::ContainerLaunchFailed, message)),
+            None => Ok(()),
         }
+    }
+
+    /// Returns the message for refused operations while the store's disk is full.
+    pub(crate) fn full_disk(&self) -> Option<&str> {
+        self.current.get(&ProblemKind::FullDisk)
     }
 
     /// Returns the current problems for a message to the master.
@@ -38,6 +36,12 @@ impl Problems {
         self.reported.clone_from(&self.current);
         self.current.to_proto()
     }
+}
+
+/// Returns whether `resources` include a persistent volume.
+pub(crate) fn has_volume<'a>(resources: impl IntoIterator<Item = &'a v1::Resource>) -> bool {
+    let mut disks = resources.into_iter().filter_map(|resource| resource.disk.as_ref());
+    disks.any(|disk| disk.persistence.is_some())
 }
 
 impl Core {

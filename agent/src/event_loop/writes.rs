@@ -1,7 +1,7 @@
 //! Writes the core's records to the checkpoint store, and keeps the agent working while the store
 //! waits for disk space.
 
-use mezzo_agent_core::{Change, Input};
+use mezzo_agent_core::Change;
 use mezzo_proto::internal::v1::{MasterToAgent, master_to_agent};
 use mezzo_proto::storage::v1::ContainerRecord;
 use mezzo_store::{Batch, MergedBatch, Progress, WriteError};
@@ -156,20 +156,14 @@ impl EventLoop {
         }
     }
 
-    /// Tells the core whether disk space is short, if `message` launches a task or applies an
-    /// operation. Only those messages need the information, so the agent does not have to poll the
-    /// disk.
+    /// Tells the core whether the disk is full, if `message` launches a task or applies an
+    /// operation.
     pub(super) fn check_disk_space(&mut self, message: &MasterToAgent) {
         use master_to_agent::Message::{ApplyOperation, RunTask, RunTaskGroup};
-        if !matches!(message.message, Some(RunTask(_) | RunTaskGroup(_) | ApplyOperation(_))) {
-            return;
-        }
-        let shortage = self.agent.records.shortage();
-        if shortage.is_some() || self.is_disk_short {
-            self.is_disk_short = shortage.is_some();
-            self.handle_input(Input::DiskSpace {
-                shortage: shortage.map(|shortage| shortage.to_string()),
-            });
+        if matches!(message.message, Some(RunTask(_) | RunTaskGroup(_) | ApplyOperation(_)))
+            && self.agent.store_disk.refresh()
+        {
+            self.handle_problems(&mut self.agent.containers.problems());
         }
     }
 }

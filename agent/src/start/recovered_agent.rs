@@ -5,6 +5,8 @@ use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use futures::FutureExt;
+use futures::future::join;
 use mezzo_agent_accounting::Feature;
 use mezzo_agent_container::ContainerEvent;
 use mezzo_agent_containerizer::Containerizer;
@@ -33,6 +35,7 @@ use crate::metrics;
 use crate::metrics::launch_times::LaunchTimes;
 use crate::nested::NestedContainers;
 use crate::shutdown::server::ShutdownServer;
+use crate::store_disk::StoreDisk;
 use crate::view::View;
 
 /// Third stage: the core has recovered its state and queued the resulting effects.
@@ -79,12 +82,14 @@ impl RecoveredAgent {
             &masters.directory,
             prepared.advertised_ip,
         );
-        let (link_task, links) = start_link(flags, masters, &containers, host);
+        let store_disk = StoreDisk::new(store.clone(), containers.clone());
+        let (link_task, links) = start_link(flags, masters, &containers, &store_disk, host);
 
         let agent = Agent {
             core,
             clock,
             records,
+            store_disk: store_disk.clone(),
             containers: containers.clone(),
             view,
             statistics,
@@ -103,7 +108,7 @@ impl RecoveredAgent {
         mezzo_fault_points::hit!("agent.start.serving");
         tracing::info!(%address, master = redacted_master, "serving");
         ready(address);
-        let sampling = server.record_usage();
+        let sampling = join(server.record_usage(), store_disk.watch()).map(|(never, _)| never);
         let serving = server.serve(flags, listener, router, access.acceptor);
         let outcome =
             supervise(event_loop, &containers, prepared.port_protection, serving, sampling).await;
@@ -168,6 +173,7 @@ fn start_link(
     flags: &Flags,
     masters: Masters,
     containers: &Containerizer,
+    store_disk: &StoreDisk,
     host: watch::Sender<String>,
 ) -> (Option<JoinHandle<()>>, mpsc::Receiver<LinkEvent>) {
     let (sender, events) = mpsc::channel(LINK_EVENTS_MAX);
@@ -177,7 +183,7 @@ fn start_link(
 
     let master_user = flags.master_user.as_ref().map(|user| user.uid);
     let local_masters = LocalMasters::new(Some(containers.accounts().clone()), master_user);
-    let images = containers.image_preparer();
+    let images = link::image_requests::responder(containers.clone(), store_disk.clone());
     let task = tokio::spawn(link::keep_connected(masters, local_masters, images, sender, host));
     (Some(task), events)
 }

@@ -92,6 +92,17 @@ impl AgentPlugins {
         futures::future::join_all(sessions).await;
     }
 
+    /// Checks the plugins that every launch needs.
+    ///
+    /// # Errors
+    /// One of them is down.
+    pub fn check_connected(&self) -> Result<(), PluginError> {
+        match self.plugins.iter().find(|plugin| plugin.blocks_launches()) {
+            Some(plugin) => Err(PluginError::Down(plugin.flag.name.clone())),
+            None => Ok(()),
+        }
+    }
+
     /// Adds a container and calls `Prepare`. The caller must call [`cleanup`](Self::cleanup), even
     /// after an error.
     ///

@@ -25,6 +25,14 @@ pub struct Condition {
     pub problems: AgentProblems,
 }
 
+impl Condition {
+    /// Returns the problem for which the agent refuses a launch; see [`AgentProblems::refusal`].
+    pub fn refusal(&self, has_volumes: bool) -> Option<Mismatch> {
+        let (kind, message) = self.problems.refusal(has_volumes)?;
+        Some(Mismatch::Problem { kind, message: message.to_owned() })
+    }
+}
+
 /// The master's suspicion that an agent has failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Suspicion {

@@ -33,7 +33,9 @@ pub struct Agent {
     pub is_unreachable: bool,
     /// True if an operator has marked the agent as gone.
     pub is_gone: bool,
-    pub(crate) problems: AgentProblems,
+    pub problems: AgentProblems,
+    /// The reason for which the agent drops every launch, without reporting a problem.
+    pub refusal: Option<&'static str>,
     /// The unanswered offer, and the free resources at its time.
     pub(crate) offer: Option<(v1::OfferId, Resources)>,
     /// End of the decline filter. Freed resources end it early.

@@ -629,7 +629,10 @@ impl<I> Master<I> {
                 "the id of a task is in use"
             );
 
-            if !can_start {
+            let Agent { refusal, problems, .. } = &self.agents[agent];
+            if refusal.is_some() || problems.refusal(true).is_some() {
+                self.report(&info.task_id.value, TaskDropped);
+            } else if !can_start {
                 self.report(&info.task_id.value, TaskFailed);
             }
         }

@@ -320,7 +320,9 @@ impl World {
 const SHORTAGE: &str = "the disk is full";
 
 pub(crate) fn agent_disk_space(full: bool) -> Input {
-    Input::DiskSpace { shortage: full.then(|| SHORTAGE.to_owned()) }
+    let mut problems = mezzo_types::AgentProblems::default();
+    problems.set(mezzo_types::ProblemKind::FullDisk, full.then_some(SHORTAGE));
+    Input::Problems(problems)
 }
 
 pub(crate) fn master_disk_space(full: bool) -> mezzo_master_core::Input {

@@ -175,6 +175,16 @@ impl ExternalVolumes {
         }
     }
 
+    /// Checks that [`attach`](Self::attach) would allow `role` this volume.
+    pub(crate) fn authorize(
+        &self,
+        role: &str,
+        request: &ExternalVolumeRequest,
+    ) -> Result<(), AttachError> {
+        self.drivers.authorize(role, request)?;
+        Ok(())
+    }
+
     /// Returns whether [`release`](Self::release) would have to wait.
     pub(crate) fn has_mounts(&self, container: &ContainerId) -> bool {
         !self.mounted_for(container).is_empty()

@@ -18,6 +18,7 @@ use crate::containers::ContainerOwner;
 use crate::core::Core;
 use crate::effect::Change;
 use crate::input::LinkId;
+use crate::problems::has_volume;
 use crate::role_shares::TopLevelRole;
 use crate::tasks::{Assignment, Failure, ReceivedTask, Task, TaskKey, command_user};
 
@@ -236,7 +237,7 @@ impl Core {
             return Err(Failure::failed(Reason::ContainerLaunchFailed, error));
         }
         let of_tasks = tasks.iter().flat_map(|task| &task.info.resources);
-        self.problems.check_disk(of_tasks.chain(&launch.executor.resources))?;
+        self.problems.check_launch(has_volume(of_tasks.chain(&launch.executor.resources)))?;
         if is_pod(&launch.executor) {
             launch.validate_pod(tasks).map_err(|rule| launch.invalid(rule))?;
         }

@@ -70,8 +70,8 @@ impl Core {
         if self.updates.pending(key).count() >= PENDING_UPDATES_MAX {
             return Err(OperationError::Backlog);
         }
-        if let Some(shortage) = &self.disk_shortage {
-            return Err(OperationError::Host { message: shortage.clone() });
+        if let Some(shortage) = self.problems.full_disk() {
+            return Err(OperationError::Host { message: shortage.to_owned() });
         }
 
         let resources = Resources::from_proto(&size.resources).unwrap_or_default();

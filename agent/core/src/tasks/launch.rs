@@ -17,6 +17,7 @@ use crate::core::Core;
 use crate::effect::Change;
 use crate::executors::ExecutorLaunch;
 use crate::input::LinkId;
+use crate::problems::has_volume;
 use crate::role_shares::TopLevelRole;
 use crate::updates::UpdateOwner;
 use crate::views;
@@ -123,11 +124,8 @@ impl Core {
             return Err(Failure::failed(Reason::ContainerLaunchFailed, error));
         }
 
-        // A task with a view cannot go to another agent, so it starts on a nearly full disk too.
         let viewed_volumes = views::authorize(info, framework, self.operations.total())?;
-        if viewed_volumes.is_empty() {
-            self.problems.check_disk(&info.resources)?;
-        }
+        self.problems.check_launch(!viewed_volumes.is_empty() || has_volume(&info.resources))?;
 
         let invalid = |rule: InvalidLaunch| {
             Failure::error(Reason::TaskInvalid, format!("task '{id}': {rule}"))
@@ -164,13 +162,7 @@ impl Core {
             let message = "the task arrived while the agent was draining";
             return Err(Failure::dropped(Reason::AgentDraining, message));
         }
-        self.check_shutdown(framework)?;
-        match &self.disk_shortage {
-            Some(shortage) => {
-                Err(Failure::dropped(Reason::ContainerLaunchFailed, shortage.clone()))
-            }
-            None => Ok(()),
-        }
+        self.check_shutdown(framework)
     }
 
     /// Checks that a launch keeps the framework's user, and stays within its limits on

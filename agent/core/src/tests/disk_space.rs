@@ -4,6 +4,7 @@ use mezzo_agent_container::{ContainerEvent, Limitation};
 use mezzo_proto::v1;
 use mezzo_proto::v1::framework_info::capability;
 use mezzo_proto::v1::task_status::{Reason, Source};
+use mezzo_types::{AgentProblems, ProblemKind};
 
 use super::{World, framework, grace, task};
 use crate::Input;
@@ -11,7 +12,10 @@ use crate::Input;
 const SHORTAGE: &str = "the file system of /data is full";
 
 fn set_shortage(world: &mut World, shortage: Option<&str>) {
-    world.handle(Input::DiskSpace { shortage: shortage.map(str::to_owned) });
+    let mut problems = AgentProblems::default();
+    problems.set(ProblemKind::FullDisk, shortage);
+    world.handle(Input::Problems(problems));
+    world.transcript();
 }
 
 #[test]

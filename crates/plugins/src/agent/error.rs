@@ -11,6 +11,8 @@ use super::response::LABEL_BYTES_MAX;
 pub enum PluginError {
     #[error("plugin '{plugin}' {error}")]
     Call { plugin: String, error: CallError },
+    #[error("plugin '{0}' is down; `mezzo plugins list` shows why")]
+    Down(String),
     #[error("plugin '{plugin}' rejected the container: {message}")]
     Rejected { plugin: String, message: String },
     #[error("plugins '{first}' and '{second}' both set the {kind} '{key}'; change one of them")]

@@ -93,11 +93,23 @@ impl Plugin {
     /// Returns whether an update would give a container the plugin's resources without any call,
     /// and so bypass the plugin's part of a launch.
     pub(super) fn misses(&self, before: &Container, after: &Container) -> bool {
-        let launch_calls = [Call::Prepare, Call::Isolate, Call::Attach];
         !self.applies_to(before)
             && self.applies_to(after)
             && !self.implements(Call::Update)
-            && launch_calls.into_iter().any(|call| self.implements(call))
+            && self.takes_part_in_launches()
+    }
+
+    /// Returns whether the plugin is down, and no container can start without it.
+    pub(super) fn blocks_launches(&self) -> bool {
+        let is_down = self.link.borrow().connection.is_none();
+        is_down
+            && self.flag.on_failure != OnFailure::Ignore
+            && self.applies_to(&Container::default())
+            && self.takes_part_in_launches()
+    }
+
+    fn takes_part_in_launches(&self) -> bool {
+        [Call::Prepare, Call::Isolate, Call::Attach].into_iter().any(|call| self.implements(call))
     }
 
     /// Opens a connection and calls `Describe`. The task ends when the connection closes.

@@ -225,7 +225,9 @@ impl Context {
     /// needed.
     pub fn subscription_changed(&mut self) {
         self.missing_agents.resubscribe();
-        self.effects.retain(|effect| matches!(effect, Effect::Event(_) | Effect::Pull(_)));
+        self.effects.retain(|effect| {
+            matches!(effect, Effect::Event(_) | Effect::Pull(_) | Effect::CheckLaunch(_))
+        });
     }
 
     /// Restarts a timer, or cancels it if `delay` is `None`. A delay of zero ends within the

@@ -59,6 +59,8 @@ pub enum Input {
     /// The answer to [`Effect::Pull`], with the reason why the agent cannot get an image. An agent
     /// that is too old for the call counts as a success.
     Pulled(Pull, Result<(), String>),
+    /// The answer to [`Effect::CheckLaunch`]: the agent's reason for a refusal, if it has given one.
+    LaunchChecked(LaunchCheck, Option<String>),
     /// The master's agents. The shell passes them whenever they differ from
     /// [`image_agents`](crate::Scheduler::image_agents).
     ImageAgents(ImageAgents),
@@ -81,6 +83,13 @@ pub struct Pull {
     pub agent: AgentId,
     /// The images as a launch would name them.
     pub images: Vec<v1::Image>,
+}
+
+/// The question whether an agent would launch a definition now.
+#[derive(Clone, Debug)]
+pub struct LaunchCheck {
+    pub app: Arc<App>,
+    pub agent: AgentId,
 }
 
 /// A request that changes definitions; see [`Scheduler::plan`](crate::Scheduler::plan).
@@ -220,6 +229,8 @@ pub enum Effect {
     ReadUsage(BTreeSet<AgentId>),
     /// Starts a download. [`Input::Pulled`] must follow in any case.
     Pull(Pull),
+    /// Asks an agent about a launch. [`Input::LaunchChecked`] must follow in any case.
+    CheckLaunch(LaunchCheck),
     /// Asks the master for its agents. [`Input::ImageAgents`] follows if they have changed.
     ListAgents,
     /// Calls an agent about its built images. [`Input::AgentAnswered`] must follow in any case.

@@ -98,7 +98,7 @@ pub use deployments::Deployment;
 pub use error::{Error, Immovable, Irreplaceable, Misfit, RestoreError, Violation, VolumeError};
 pub use event::Event;
 pub use instance::{ContainerTask, Goal, Health, Instance, InstanceId, Task};
-pub use io::{Batch, Change, Command, Effect, Input, Pull};
+pub use io::{Batch, Change, Command, Effect, Input, LaunchCheck, Pull};
 pub use mezzo_toolkit::{AgentProfile, WaitingTask};
 pub use operations::{OperationError, OperationPlan, OperationRequest};
 pub use plan::{

@@ -207,6 +207,11 @@ impl Scheduler {
                 self.workloads
                     .change(&pull.app.id, |workload| workload.pulled(&pull, result, &mut self.cx));
             }
+            Input::LaunchChecked(check, refusal) => {
+                self.workloads.change(&check.app.id, |workload| {
+                    workload.launch_checked(&check, refusal, &mut self.cx);
+                });
+            }
             Input::Wake(id) if self.can_wake(&id) => {
                 self.workloads.change(&id, |workload| workload.wake(&mut self.cx));
             }

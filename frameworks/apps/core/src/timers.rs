@@ -46,6 +46,8 @@ pub(crate) enum AppTimer {
     Backoff,
     /// The end of a gang's pause.
     Gang,
+    /// The next question to the agents that have refused a launch.
+    LaunchCheck,
     ProgressDeadline,
     /// The next attempt of the downloads that have failed.
     Pull,

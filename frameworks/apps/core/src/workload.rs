@@ -16,6 +16,7 @@ mod gang_wait;
 mod growth;
 mod instances;
 mod launch;
+mod launch_checks;
 mod places;
 mod pulls;
 mod quota;
@@ -57,6 +58,7 @@ pub(crate) use gang_plan::tied_groups;
 use gang_wait::GangWait;
 use instances::Instances;
 pub(crate) use launch::check_machine;
+use launch_checks::LaunchChecks;
 use places::PlaceSearch;
 use pulls::Pulls;
 use quota::QuotaState;
@@ -81,7 +83,7 @@ use crate::plan::Basis;
 use crate::store::Table;
 use crate::timers::{AppTimer, Timer};
 use crate::volume_writers::Writer;
-use crate::{Goal, Instance, Pull, RestoreError, Transition};
+use crate::{Goal, Instance, LaunchCheck, Pull, RestoreError, Transition};
 
 /// Time without a launch after which the stable release fills the empty slots. The master needs 5 s
 /// to rescind the offers of other frameworks.
@@ -435,6 +437,7 @@ impl Workload {
             // The agents may delete the images that no task uses.
             if self.rebalancing().is_none() {
                 self.search.pulls = Pulls::default();
+                self.search.checks = LaunchChecks::default();
             }
             return Progress::Complete;
         }
@@ -580,6 +583,15 @@ impl Workload {
         self.search.pulls.end(pull, result, cx);
     }
 
+    pub fn launch_checked(
+        &mut self,
+        check: &LaunchCheck,
+        refusal: Option<String>,
+        cx: &mut Context,
+    ) {
+        self.search.checks.answer(check, refusal, cx);
+    }
+
     /// Returns whether the instances have reached the definition, or those of a removed app have
     /// ended.
     pub fn is_complete(&self) -> bool {
@@ -640,6 +652,10 @@ impl Workload {
             AppTimer::Rebalance => self.handle_rebalance_timeout(cx),
             AppTimer::Pull => {
                 self.search.pulls.forget_failures();
+                cx.engine.demands.revive(&self.app().role);
+            }
+            AppTimer::LaunchCheck => {
+                self.search.checks.expire_refusals();
                 cx.engine.demands.revive(&self.app().role);
             }
             AppTimer::Gang => self.gang_wait.resume(),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mezzo_apps_certificates::Certificates;
-use mezzo_apps_core::{Config, ImageCall, Input, Pull, RestoreError, Scheduler};
+use mezzo_apps_core::{Config, ImageCall, Input, LaunchCheck, Pull, RestoreError, Scheduler};
 use mezzo_apps_model::built::{ImageReport, ImageState};
 use mezzo_apps_model::routing::{PortRanges, RouterSettings};
 use mezzo_apps_model::{PathId, Route, Settings};
@@ -238,6 +238,16 @@ impl State {
         self.background.start(term, async move {
             let result = pulls::download(&master, &pull).await;
             Some(Input::Pulled(pull, result))
+        });
+    }
+
+    pub(super) fn check_launch(&mut self, check: LaunchCheck, term: &Term) {
+        let master = term.master.clone();
+        let launch = check.app.launch_check(&self.node.flags.mesos_user);
+        self.background.start(term, async move {
+            // Only a refusal delays a stop. The agent's condition shows its silence.
+            let answer = master.check_launch(&check.app.role, launch, &check.agent).await;
+            Some(Input::LaunchChecked(check, answer.unwrap_or_default()))
         });
     }
 

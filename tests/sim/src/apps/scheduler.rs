@@ -187,6 +187,7 @@ fn poll_apps(core: &mut apps::Scheduler, world: &mut World) -> Option<Effect> {
             apps::Effect::ReadQuotas => {
                 core.handle(now, Input::Quotas(Capacity::new(world).quota_usage()))
             }
+            apps::Effect::CheckLaunch(check) => core.handle(now, Input::LaunchChecked(check, None)),
             apps::Effect::Pull(pull) => core.handle(now, Input::Pulled(pull, Ok(()))),
             apps::Effect::TakeInventory => {
                 let Some(parts) = world.leader_parts() else { continue };

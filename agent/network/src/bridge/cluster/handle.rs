@@ -174,6 +174,18 @@ impl ClusterNetwork {
         self.bridge.recover(running, ended.into_iter());
     }
 
+    /// Checks that the master has not refused this agent a subnet. Blocks.
+    ///
+    /// # Errors
+    /// No container can join the network.
+    pub fn check_subnet(&self) -> Result<(), crate::NetworkError> {
+        let state = self.bridge.state.lock();
+        match state.cluster.as_ref().map(|cluster| cluster.check_assignment(&state.pool)) {
+            Some(Err(error @ crate::NetworkError::NoSubnet(_))) => Err(error),
+            _ => Ok(()),
+        }
+    }
+
     /// Waits for a subnet, as long as the master may be about to send it. The launch then names the
     /// reason for a lack.
     pub(crate) async fn wait_for_subnet(&self) {

@@ -142,11 +142,11 @@ impl StepRun {
         true
     }
 
-    /// A step with volumes has no other agent, so the agent's problems do not apply.
+    /// A step with volumes has no other agent, so only a refusal of that agent keeps it away.
     fn check_agent(&self, offer: &Offer, cx: &Context) -> Option<Mismatch> {
         let too_old = offer.pool().check_volume_views();
         if self.site.is_some() {
-            return too_old;
+            return too_old.or_else(|| cx.engine.conditions().get(&offer.agent().id).refusal(true));
         }
         too_old.or_else(|| cx.engine.conditions().check(&offer.agent().id, &NetworkMode::Host))
     }

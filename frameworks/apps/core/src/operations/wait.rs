@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use mezzo_apps_model::PathId;
 use mezzo_apps_model::api::RunCommand;
-use mezzo_toolkit::AgentProfile;
+use mezzo_toolkit::{AgentProfile, Mismatch};
 
 use crate::context::Context;
 
@@ -40,6 +40,8 @@ pub(super) enum Wait {
     ShuttingDown(String),
     #[error("{0} is deactivated, and starts no tasks; `mezzo reactivate {0}` ends that")]
     Deactivated(String),
+    #[error("{0} starts no tasks, because {1}")]
+    Refusing(String, Mismatch),
     #[error(
         "the job {0} is running, and must not be interrupted; wait for its end, or run \
          `mezzo job stop {0}`"
@@ -64,7 +66,7 @@ impl Wait {
         } else if condition.deactivated {
             Some(Wait::Deactivated(host))
         } else {
-            None
+            condition.refusal(true).map(|problem| Wait::Refusing(host, problem))
         }
     }
 
@@ -81,7 +83,8 @@ impl Wait {
             | Wait::Result(_)
             | Wait::Silent(_)
             | Wait::ShuttingDown(_)
-            | Wait::Deactivated(_) => Some(AGENT_LIMIT),
+            | Wait::Deactivated(_)
+            | Wait::Refusing(..) => Some(AGENT_LIMIT),
         }
     }
 

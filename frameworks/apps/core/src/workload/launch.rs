@@ -12,7 +12,7 @@ use super::Workload;
 use super::external_volumes::check_external_volumes;
 use super::gang_attempt::GangAttempt;
 use super::gang_plan::{self, GangPlan, Rating};
-use super::places::relaunch_obstacle;
+use super::places::{refusal, relaunch_obstacle};
 use super::scale_order::prepare_new_volume;
 use super::slots::SlotKey;
 use super::target::{Kind, Mark, Stage, active};
@@ -411,7 +411,7 @@ impl Workload {
     }
 
     /// Launches an instance whose project's volumes are on the offer's agent. It has no other
-    /// agent, so neither its constraints nor the agent's problems apply.
+    /// agent, so neither its constraints nor a broken network keep it away.
     fn launch_at_home(
         &mut self,
         template: &Template,
@@ -423,6 +423,7 @@ impl Workload {
             return Err(vec![Mismatch::Reservation]);
         };
         let mut mismatches = self.bans(cx);
+        mismatches.extend(refusal(app, &offer.agent().id, cx));
         mismatches.extend(offer.pool().check_volume_views());
         if successors::wait_of_mounts(app, index, cx).is_some() {
             mismatches.push(successors::MISMATCH);

@@ -1,12 +1,12 @@
 //! Replaces the instances that must go. Each stop passes the engine's gate, which asks for healthy
-//! capacity, and for a *place* if the replacement has not been launched.
+//! capacity, and for a *place* if the replacement has not started.
 //!
 //! | Place | Proof |
 //! |---|---|
 //! | The instance's own room | Its agent is active and suits the replacement, and the quotas allow it |
 //! | That room and more, or another agent | An offer |
 //!
-//! The agent of the place must also have the replacement's images.
+//! The agent of the place must also have the replacement's images, and agree to its launch.
 //!
 //! The instance stores its place, and the scheduler keeps that room from all other apps. An
 //! instance with persistent volumes has its reservation instead; see `growth`. A replacement that
@@ -16,12 +16,14 @@ use std::sync::Arc;
 
 use mezzo_apps_model::App;
 use mezzo_instances::{Replacement, Stop, Wait};
+use mezzo_proto::v1::TaskState;
 use mezzo_toolkit::{AcceptedResources, AgentProfile, Demand, Mismatch, Rejections};
-use mezzo_types::{NetworkMode, ResourceName};
+use mezzo_types::{AgentId, ResourceName};
 
 use super::Workload;
 use super::external_volumes;
 use super::launch::Template;
+use super::launch_checks::{LaunchChecks, NoConsent};
 use super::pulls::{MissingImage, Pulls};
 use super::slots::{SlotKey, Slots};
 use super::target::{Kind, Mark, active};
@@ -44,6 +46,7 @@ pub(super) struct PlaceSearch {
     /// A slot whose place was not offered in time. No instance stops first while it is vacant.
     pub lost: Option<SlotKey>,
     pub pulls: Pulls,
+    pub checks: LaunchChecks,
 }
 
 /// The reason why a replacement cannot take the room of its instance.
@@ -71,9 +74,14 @@ pub(super) enum NoPlace {
     #[error(transparent)]
     Image(#[from] MissingImage),
     #[error(transparent)]
+    Consent(#[from] NoConsent),
+    #[error(transparent)]
     Volumes(#[from] VolumeWait),
     #[error("its CPUs and memory are not reserved yet")]
     Room,
+    /// The agent of the launched replacement may still refuse it.
+    #[error("the replacement has not started yet")]
+    Staging,
     /// No other agent could help either.
     #[error("{0}")]
     NoLaunch(&'static str),
@@ -87,12 +95,19 @@ impl PlaceSearch {
                 reason,
                 NoPlace::UnknownQuota
                     | NoPlace::Image(_)
+                    | NoPlace::Consent(NoConsent::Unanswered)
                     | NoPlace::NoLaunch(_)
                     | NoPlace::Volumes(_)
                     | NoPlace::Room
+                    | NoPlace::Staging
             )
         });
         seeking.map(|(id, _)| id)
+    }
+
+    /// Returns the first instance whose replacement is not on its way.
+    fn first_blocked(&self) -> Option<&(InstanceId, NoPlace)> {
+        self.unplaced.iter().find(|(_, reason)| !matches!(reason, NoPlace::Staging))
     }
 }
 
@@ -176,16 +191,28 @@ impl Workload {
             min_healthy: if has_minimum { self.capacity().min_healthy } else { 0 },
             has_place: is_dispensable
                 || mark == Some(Mark::Superseded)
-                || target.successors(instance, slot).any(|other| !other.is_suspect()),
+                || self
+                    .successors(instance)
+                    .any(|other| other.task.state != TaskState::TaskStaging),
         }
+    }
+
+    /// Returns the launched replacements of an instance whose agents answer.
+    fn successors<'a>(&'a self, instance: &'a Instance) -> impl Iterator<Item = &'a Instance> {
+        let slot = self.instances.slot(instance.slot());
+        self.instances.target().successors(instance, slot).filter(|other| !other.is_suspect())
     }
 
     /// Stops an instance whose replacement fits into its room, or notes why it does not fit.
     fn replace_in_place(&mut self, id: InstanceId, cx: &mut Context) {
         let Some(instance) = self.instances.get(&id) else { return };
+        if self.successors(instance).next().is_some() {
+            return self.search.unplaced.push((id, NoPlace::Staging));
+        }
+
         let agent = instance.agent.clone();
         let room = self.check_own_room(instance, cx);
-        let Err(reason) = room.and_then(|()| self.require_images(&id, &agent, cx)) else {
+        let Err(reason) = room.and_then(|()| self.prepare_place(&id, &agent, cx)) else {
             _ = self.stop_for_replacement(&id, Some(agent), cx);
             return;
         };
@@ -205,8 +232,9 @@ impl Workload {
         self.search.unplaced.push((id, reason));
     }
 
-    /// Checks that `place` has the images of an instance's replacement, or starts their download.
-    pub(super) fn require_images(
+    /// Checks that `place` has the images of an instance's replacement, and would launch it. Starts
+    /// the download or asks the agent if necessary.
+    pub(super) fn prepare_place(
         &mut self,
         id: &InstanceId,
         place: &AgentProfile,
@@ -219,10 +247,12 @@ impl Workload {
         if !images.knows_all(app) {
             return Err(NoPlace::NoLaunch("its image is lost"));
         }
-        if let Some(mismatch) = images.check_agent(app, place) {
+        if let Some(mismatch) = images.check_agent(app, place).or(refusal(app, &place.id, cx)) {
             return Err(NoPlace::Mismatch(mismatch));
         }
-        Ok(self.search.pulls.require(app, &place.id, old, cx)?)
+
+        self.search.pulls.require(app, &place.id, old, cx)?;
+        Ok(self.search.checks.require(app, &place.id, cx)?)
     }
 
     fn check_own_room(&self, instance: &Instance, cx: &Context) -> Result<(), NoPlace> {
@@ -344,7 +374,7 @@ impl Workload {
     ) {
         for instance in Vec::from_iter(self.unplaced().cloned()) {
             let Some(offer) = self.find_place(&instance, offers, statistics, cx) else { continue };
-            if self.require_images(&instance.id, offer.agent(), cx).is_ok()
+            if self.prepare_place(&instance.id, offer.agent(), cx).is_ok()
                 && self.stop_for_replacement(&instance.id, Some(offer.agent().clone()), cx).is_ok()
             {
                 self.keep_place(&instance.id, offer);
@@ -394,7 +424,8 @@ impl Workload {
             let agent = offer.agent();
             let pull = self.search.pulls.outcome(&agent.id, template.app);
             let places = cx.agents.places(&agent.id).count();
-            (pull == Some(false), places, placement.crowding(agent), pull.is_none())
+            let has_refused = self.search.checks.has_refused(&agent.id, template.app);
+            (has_refused || pull == Some(false), places, placement.crowding(agent), pull.is_none())
         })
     }
 
@@ -420,18 +451,22 @@ impl Workload {
     }
 
     pub fn lacks_place(&self) -> bool {
-        !self.search.unplaced.is_empty()
+        self.search.first_blocked().is_some()
     }
 
     /// Describes the first instance whose replacement has no place.
     pub(super) fn place_phrase(&self, rejections: Option<&Rejections>) -> Option<String> {
-        let (id, reason) = self.search.unplaced.first()?;
+        let (id, reason) = self.search.first_blocked()?;
         let Instance { index, agent, .. } = self.instances.get(id)?;
         if matches!(reason, NoPlace::Image(MissingImage::Downloading)) {
             return Some(format!(
                 "instance {index} keeps running while {} downloads the image",
                 agent.name()
             ));
+        }
+
+        if matches!(reason, NoPlace::Consent(NoConsent::Unanswered)) {
+            return Some(format!("instance {index} keeps running until {} answers", agent.name()));
         }
 
         let mut phrase = format!(
@@ -447,6 +482,11 @@ impl Workload {
             && let Some(missing) = self.search.pulls.obstacle()
         {
             phrase += &format!("; a place was offered, but {missing}");
+        }
+        if !matches!(reason, NoPlace::Consent(_) | NoPlace::Mismatch(Mismatch::Problem { .. }))
+            && let Some(refusal) = self.search.checks.refusal()
+        {
+            phrase += &format!("; an agent refuses the launch: {refusal}");
         }
         Some(phrase)
     }
@@ -503,8 +543,13 @@ pub(super) fn additional_room(demand: &Demand, instance: &Instance) -> Demand {
     if can_reuse { lacking } else { Demand { ports: lacking.ports, ..demand.clone() } }
 }
 
+/// Returns the problem for which an agent says that it refuses to launch `app`.
+pub(super) fn refusal(app: &App, agent: &AgentId, cx: &Context) -> Option<Mismatch> {
+    cx.engine.conditions().get(agent).refusal(app.has_local_volumes())
+}
+
 /// Returns the problem for which an instance that is bound to its agent cannot start. It has no
-/// other agent, so it starts even on a broken network, and with volumes also on a full disk.
+/// other agent, so it starts even on a broken network.
 pub(super) fn relaunch_obstacle(instance: &Instance, cx: &Context) -> Option<Mismatch> {
     if instance.is_resident() {
         if cx.kept.has_rival_of(instance) {
@@ -513,8 +558,9 @@ pub(super) fn relaunch_obstacle(instance: &Instance, cx: &Context) -> Option<Mis
         if successors::wait_of_instance(instance, cx).is_some() {
             return Some(successors::MISMATCH);
         }
-        let is_locked = cx.locked_instances.contains(&(instance.id.app.clone(), instance.index));
-        return is_locked.then_some(Mismatch::Policy("a backup, restore or move has the volumes"));
+        if cx.locked_instances.contains(&(instance.id.app.clone(), instance.index)) {
+            return Some(Mismatch::Policy("a backup, restore or move has the volumes"));
+        }
     }
-    cx.engine.conditions().check(&instance.agent.id, &NetworkMode::None)
+    refusal(&instance.app, &instance.agent.id, cx)
 }

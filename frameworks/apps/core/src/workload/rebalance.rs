@@ -154,7 +154,7 @@ impl Workload {
         let offer = &mut offers[index];
         let has_begun = if next.starts_first {
             self.launch_one(template, offer, cx).is_ok()
-        } else if let Err(missing) = self.require_images(&next.instance, offer.agent(), cx) {
+        } else if let Err(missing) = self.prepare_place(&next.instance, offer.agent(), cx) {
             if let Some(rebalance) = &mut self.record.rebalance {
                 rebalance.problem = Some(format!("{}: {missing}", offer.agent().name()));
             }

@@ -49,6 +49,7 @@ mod projects;
 mod quotas;
 mod rebalance;
 mod records;
+mod refusals;
 mod registry;
 mod releases;
 mod replacements;

@@ -15,7 +15,7 @@ use crate::resident_data::choose;
 use crate::rivals::Rivals;
 use crate::team::Team;
 use crate::world::{Records, World, app, id, job, resident, with_volume};
-use crate::{https, journal};
+use crate::{https, journal, refusals};
 
 pub const AGENTS: usize = 3;
 const ACTIONS: usize = 16;
@@ -128,6 +128,7 @@ fn simulate(seed: u64) -> World {
     check_broken_agent(&mut world);
     journal::check_at_rest(&mut world);
     Rivals::default().compete(&mut world);
+    refusals::check_restart(&mut world);
     world
 }
 

@@ -20,7 +20,6 @@ use mezzo_types::{IdSource, Now};
 use serde_json::{Value, json};
 
 use crate::autoscaling::Load;
-use crate::bystanders;
 use crate::checker::Checker;
 use crate::cluster::{Cluster, ClusterExt, ROLE, empty_cluster};
 use crate::data_ledger::{Ledger, key_in};
@@ -29,6 +28,7 @@ use crate::https::Site;
 use crate::image_stores::ImageStores;
 use crate::registry::Registry;
 use crate::steps::Steps;
+use crate::{bystanders, refusals};
 
 /// 2027-01-01T00:00:00Z.
 pub const START: Now = Now { mono_ns: 0, unix_ns: 1_798_761_600_000_000_000 };
@@ -627,6 +627,10 @@ impl World {
                 let result = self.registry.pull(&pull);
                 let result = result.and_then(|()| self.images.pull(&pull, &self.cluster));
                 self.deliver(Input::Pulled(pull, result));
+            }
+            Effect::CheckLaunch(check) => {
+                let refusal = refusals::answer(&self.cluster, &check);
+                self.deliver(Input::LaunchChecked(check, refusal));
             }
             Effect::ListAgents => self.images.survey_at(self.cluster.now_ms),
             Effect::CallAgent(call) => self.images.start(call, &self.cluster, &self.scheduler),

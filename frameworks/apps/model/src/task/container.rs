@@ -21,6 +21,24 @@ impl App {
         ContainerRequest::parse(container.as_ref())
     }
 
+    /// Returns the question whether an agent would launch this app. `default_user` is the user of
+    /// the framework.
+    pub fn launch_check(&self, default_user: &str) -> v1::master::LaunchCheck {
+        let has_host_user = self.image().is_none() && !self.is_pod();
+        let user = if has_host_user { self.user.as_deref().unwrap_or(default_user) } else { "" };
+        let container = build(self, &Launch::placeholder(self), &self.placeholder_ports());
+        v1::master::LaunchCheck {
+            container: container.map(Box::new),
+            user: user.to_owned(),
+            has_volumes: self.has_local_volumes(),
+        }
+    }
+
+    /// Returns whether the app's tasks have persistent volumes, or views of them.
+    pub fn has_local_volumes(&self) -> bool {
+        self.is_resident() || self.has_mounts()
+    }
+
     /// Returns the networks of an instance as its agent will read them, which includes Docker's
     /// parameters.
     pub fn task_network(&self) -> mezzo_types::NetworkMode {

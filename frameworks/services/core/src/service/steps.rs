@@ -1,6 +1,6 @@
 //! Carries out the actions of a step.
 
-use mezzo_toolkit::mark_gone_advice;
+use mezzo_toolkit::{Mismatch, mark_gone_advice};
 
 use super::Service;
 use super::conditions::obstacle_of_agent;
@@ -42,6 +42,8 @@ pub(super) enum Obstacle {
     Shutdown(String),
     #[error("{0} could not start again, because its agent is deactivated; run `mezzo reactivate`")]
     Deactivated(String),
+    #[error("{0} could not start again, because {1}")]
+    Refused(String, Mismatch),
     #[error("{0} is not ready")]
     Unready(String),
     #[error("{0} is down, or its agent is draining")]
@@ -184,11 +186,13 @@ impl Service {
         {
             return Some(obstacle);
         }
-        if node.condition.deactivated
-            && node.is_serving()
-            && step.operation == Some(Operation::Restart)
-        {
-            return Some(Obstacle::Deactivated(node.name.clone()));
+        if node.is_serving() && step.operation == Some(Operation::Restart) {
+            if node.condition.deactivated {
+                return Some(Obstacle::Deactivated(node.name.clone()));
+            }
+            if let Some(problem) = node.condition.refusal(true) {
+                return Some(Obstacle::Refused(node.name.clone(), problem));
+            }
         }
 
         // A node that is down restarts for its decommission, and so serves again by the time of its

@@ -207,6 +207,20 @@ fn dead_leader_loses_its_name_during_a_slow_cleanup() {
 }
 
 #[test]
+fn node_on_a_full_disk_restarts_only_when_space_is_free() {
+    let mut world = World::deployed();
+    let agent = world.agent_of("data-1");
+    world.cluster.set_problem(agent, mezzo_types::ProblemKind::FullDisk, Some("free some space"));
+    world.wait(1);
+    world.act(NodeAction::Restart, "data-1").unwrap();
+    world.wait_because("the disk is full");
+    assert!(!has_stopped_a_node(&world));
+
+    world.cluster.set_problem(agent, mezzo_types::ProblemKind::FullDisk, None);
+    assert!(world.finish().contains("stop data-1"));
+}
+
+#[test]
 fn node_on_a_deactivated_agent_restarts_only_after_the_reactivation() {
     let mut world = World::deployed();
     let agent = world.agent_of("data-1");
