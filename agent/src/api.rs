@@ -48,7 +48,7 @@ pub(crate) use log_reader::open_log;
 pub(crate) use namespaces::NamespaceServices;
 pub(crate) use open_files::OpenFiles;
 pub use routes::RoutesError;
-pub(crate) use routes::{GUARDED_ENDPOINTS, endpoint, is_under, router};
+pub(crate) use routes::{GUARDED_ENDPOINTS, endpoint, executor_router, is_under, router};
 pub(crate) use v0::Drivers;
 pub(crate) use volumes::VolumeApi;
 

@@ -163,9 +163,9 @@ pub struct Flags {
     #[arg(help_heading = "Security")]
     pub insecure: bool,
 
-    /// Serve only root and the user of this process. Set by `mezzo dev` when it runs without root.
+    /// The only users to serve. Set by `mezzo dev`.
     #[arg(skip)]
-    pub single_user: bool,
+    pub owners: Option<mezzo_access::Owners>,
 
     /// Let tasks bind each other's ports without a warning, unless the policy is `enforce`. Set by
     /// `mezzo dev`, which has one tenant and offers everyday ports such as 8000.

@@ -580,7 +580,7 @@ fn core_config(flags: &Flags, info: v1::AgentInfo, boot_id: &str, ip: &str) -> C
 
 /// Refuses to run without root, or to expose an unprotected agent to the network.
 fn check_user_and_address(flags: &Flags) -> Result<(), AgentError> {
-    if mezzo_agent_sys::is_rootless() && !flags.single_user {
+    if mezzo_agent_sys::is_rootless() && flags.owners.is_none() {
         return Err(AgentError::NotRoot);
     }
 
@@ -652,7 +652,8 @@ fn check_certificate(
 /// Creates the work directory and returns its absolute path.
 fn prepare_work_directory(flags: &Flags) -> Result<PathBuf, AgentError> {
     let work_dir = prepare_directory(&flags.work_dir, "work directory", "--work-dir")?;
-    if !flags.single_user
+    if !mezzo_agent_sys::is_rootless()
+        && !flags.is_resetting
         && let Some(inaccessible) = untraversable_ancestor(&work_dir)
     {
         tracing::warn!(

@@ -16,6 +16,7 @@
 pub(crate) mod agent;
 pub(crate) mod certs;
 pub(crate) mod dev;
+mod dev_owners;
 mod dev_ports;
 pub(crate) mod doctor;
 pub(crate) mod master;

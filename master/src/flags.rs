@@ -156,9 +156,9 @@ pub struct Flags {
     #[arg(help_heading = "Security")]
     pub insecure: bool,
 
-    /// Serve only root and the user of this process. Set by `mezzo dev` when it runs without root.
+    /// The only users to serve. Set by `mezzo dev`.
     #[arg(skip)]
-    pub single_user: bool,
+    pub owners: Option<mezzo_access::Owners>,
 
     /// Time after which an unanswered offer is rescinded, such as 30secs [default: never]
     #[arg(long, alias = "offer_timeout", value_parser = parse_positive_duration)]

@@ -6,6 +6,7 @@ mod cli;
 mod clients;
 mod dashboard;
 pub mod dev;
+mod dev_access;
 mod events;
 mod external_volumes;
 mod failover;

@@ -98,7 +98,7 @@ pub(crate) async fn router(context: Context) -> Result<axum::Router, RoutesError
 }
 
 /// Builds a router that has only the executor API and the calls for nested containers.
-pub(super) fn executor_router(context: Context) -> axum::Router {
+pub(crate) fn executor_router(context: Context) -> axum::Router {
     let executor = ExecutorService::new(executor_grpc::Api::new(context.clone()));
     let router = grpc_router(tonic::service::Routes::new(executor))
         .fallback_service(axum::routing::any(dispatch_executor).with_state(context.clone()));
@@ -116,7 +116,7 @@ fn grpc_router(routes: tonic::service::Routes) -> axum::Router {
 
 async fn dispatch_executor(State(context): State<Context>, request: Request) -> Response {
     if !is_under(endpoint(request.uri().path()), "/api/v1/executor") {
-        let message = "a container with its own network can use only /api/v1/executor, and /api/v1 with its token\n";
+        let message = "a task can use only /api/v1/executor here, and /api/v1 with its token\n";
         return (StatusCode::NOT_FOUND, message).into_response();
     }
     match request.method() {

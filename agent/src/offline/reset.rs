@@ -187,7 +187,7 @@ impl Reset {
             identity: IdentityFlags::default(),
             access: AccessFlags::default(),
             // The API has no authentication now, so it must refuse other users.
-            single_user: true,
+            owners: Some(mezzo_access::Owners::of_process()),
             ..flags
         }
     }

@@ -8,7 +8,8 @@ use mezzo_access::{Acceptor, Caller};
 use mezzo_agent_images::KeptImages;
 use mezzo_enrollment::with_users;
 use mezzo_http_server::{
-    Budget, ConnectionLimiter, Limits, MEMORY_BYTES, Share, connection_limit_for, raise_open_files,
+    Audience, Budget, ConnectionLimiter, Limits, MEMORY_BYTES, Share, connection_limit_for,
+    raise_open_files,
 };
 use mezzo_plugins::monitored_acls;
 use tokio::net::TcpListener;
@@ -95,12 +96,12 @@ impl ApiServer {
     }
 
     /// Opens the API in the network namespaces of containers, and asks v0 executors to register
-    /// again. Returns the router for the agent's own port.
+    /// again. Returns the routes of the agent's own port.
     pub(super) async fn open(
         &self,
         flags: &Flags,
         agent: &RecoveredAgent,
-    ) -> Result<Router, AgentError> {
+    ) -> Result<Audience, AgentError> {
         let Self { context, limiter } = self;
         agent.namespaces.open(context.clone(), limiter.clone());
         let endpoint = agent.prepared.local_endpoint();
@@ -110,7 +111,12 @@ impl ApiServer {
 
         let router = api::router(context.clone()).await.map_err(AgentError::Api)?;
         let router = guard(router, flags, &agent.prepared);
-        Ok(drivers.wrap(api::accept_executor_tokens(router, context.clone())))
+        let for_tasks = || drivers.clone().wrap(api::executor_router(context.clone()));
+        Ok(Audience {
+            for_tasks: flags.owners.is_some().then(for_tasks),
+            router: drivers.wrap(api::accept_executor_tokens(router, context.clone())),
+            owners: flags.owners.clone(),
+        })
     }
 
     /// Returns the future that serves the agent's own port. Dropping it closes all connections.
@@ -118,12 +124,12 @@ impl ApiServer {
         self,
         flags: &Flags,
         listener: TcpListener,
-        router: Router,
+        audience: Audience,
         acceptor: Option<Acceptor>,
     ) -> impl Future<Output = Infallible> {
         let Context { limits, budget, .. } = self.context;
         let pages = flags.page_rules();
-        mezzo_http_server::serve(listener, router, limits, self.limiter, budget, acceptor, pages)
+        mezzo_http_server::serve(listener, audience, limits, self.limiter, budget, acceptor, pages)
     }
 }
 
@@ -133,7 +139,6 @@ fn connection_limits(flags: &Flags) -> (Limits, ConnectionLimiter) {
     let limits = Limits {
         peer: flags.peer_timeout,
         is_one_way: mezzo_v0::is_message,
-        single_user: flags.single_user,
         ..Limits::new(connection_limit)
     };
     let limiter = ConnectionLimiter::new(

@@ -69,7 +69,7 @@ impl RecoveredAgent {
         let server = ApiServer::new(flags, &self, &volumes, executors, master_hostname)?;
         let log_shipper = self.start_log_shipper(flags)?;
         let port_load = server.port_load(&self.prepared)?;
-        let router = server.open(flags, &self).await?;
+        let audience = server.open(flags, &self).await?;
 
         let Self { prepared, containers, namespaces, events, view, core, .. } = self;
         let PreparedAgent { clock, access, masters, records, listener, address, .. } = prepared;
@@ -109,7 +109,7 @@ impl RecoveredAgent {
         tracing::info!(%address, master = redacted_master, "serving");
         ready(address);
         let sampling = join(server.record_usage(), store_disk.watch()).map(|(never, _)| never);
-        let serving = server.serve(flags, listener, router, access.acceptor);
+        let serving = server.serve(flags, listener, audience, access.acceptor);
         let outcome =
             supervise(event_loop, &containers, prepared.port_protection, serving, sampling).await;
 

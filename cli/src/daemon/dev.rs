@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Parser;
 use futures::future::select_all;
-use mezzo_access::{create_owner_writable, protected_directory};
+use mezzo_access::{Owners, create_owner_writable, protected_directory};
 use mezzo_agent::Shutdown;
 use mezzo_agent_sys::is_rootless;
 use mezzo_apps::Server;
@@ -20,7 +20,7 @@ use tokio::task::JoinHandle;
 use uuid::Uuid;
 
 use crate::daemon::dev_ports::with_ports;
-use crate::daemon::{announce, certs, rootless};
+use crate::daemon::{announce, certs, dev_owners, rootless};
 use crate::output::failure::{Failure, note, warn};
 use crate::platform::default_user;
 use crate::platform::interrupt::Interrupts;
@@ -29,7 +29,8 @@ use crate::platform::interrupt::Interrupts;
 #[command(after_help = "\
 When the cluster is ready, it prints `ready HOST:PORT` with the master's address on stdout.
 
-Without root, the cluster serves only you, and runs plain commands and apps without isolation.
+The cluster serves only root and you, also if you start it with sudo. Without root, it runs plain \
+commands and apps without isolation.
 
 Ctrl-C stops the tasks, then the agent and the master; a second Ctrl-C exits immediately. The \
 data is kept for the next `mezzo dev`, which starts the apps and services again.")]
@@ -67,6 +68,15 @@ pub(crate) struct DevFlags {
     /// daemons and you in the data directory, and prints how to use yours.
     #[arg(long)]
     tls: bool,
+
+    /// Let every user of this machine and every task control the cluster, and thus become root. For
+    /// frameworks that run as tasks or as another user. Needs root.
+    #[arg(long, conflicts_with = "tls")]
+    open: bool,
+
+    /// The only users that the daemons serve, if certificates do not decide that.
+    #[arg(skip)]
+    owners: Option<Owners>,
 
     /// Resources available to tasks, such as `cpus:4;mem:8192`. Omitted resources are detected. The
     /// ports default to 1024-32000, without those of the daemons.
@@ -156,6 +166,7 @@ pub(crate) async fn run(flags: DevFlags) -> Result<(), Failure> {
     let mut interrupts = Interrupts::listen()?;
 
     let directory = data_directory(flags.data_dir.clone())?;
+    let flags = DevFlags { owners: owners(&flags, &directory)?, ..flags };
     let key_path = directory.join(SECRETS_KEY);
     create_missing_key(&key_path).map_err(|error| {
         Failure::from_error(format!("could not create {}", key_path.display()), &error)
@@ -214,14 +225,24 @@ fn describe_apps(server: &Server) -> String {
     )
 }
 
+fn owners(flags: &DevFlags, directory: &Path) -> Result<Option<Owners>, Failure> {
+    if is_rootless() && flags.open {
+        let hint = "omit --open; without root, the tasks reach the cluster anyway";
+        Err(Failure::new("--open needs root").hint(hint))
+    } else if is_rootless() {
+        Ok(Some(Owners::of_process()))
+    } else if flags.open || flags.tls {
+        Ok(None)
+    } else {
+        dev_owners::under_root(&cgroups_root(directory)).map(Some)
+    }
+}
+
 fn warn_about_access(flags: &DevFlags) {
     if is_rootless() {
         warn(rootless::WARNING);
-    } else if !flags.tls {
-        warn(
-            "every user of this machine can now run tasks as root; on a shared machine, add --tls, \
-             or run without root",
-        );
+    } else if flags.open {
+        warn("with --open, every user of this machine and every task can become root");
     }
 }
 
@@ -410,7 +431,7 @@ fn master_flags(flags: &DevFlags, directory: &Path) -> Result<mezzo_master::Flag
     }
 
     match MasterFlags::try_parse_from(line) {
-        Ok(parsed) => Ok(mezzo_master::Flags { single_user: is_rootless(), ..parsed.flags }),
+        Ok(parsed) => Ok(mezzo_master::Flags { owners: flags.owners.clone(), ..parsed.flags }),
         Err(error) => Err(Failure::from_error("invalid flags for the master", &error)),
     }
 }
@@ -467,7 +488,7 @@ fn agent_flags(
 
     match AgentFlags::try_parse_from(line) {
         Ok(parsed) => Ok(mezzo_agent::Flags {
-            single_user: is_rootless(),
+            owners: flags.owners.clone(),
             shares_ports: true,
             ..parsed.flags
         }),
@@ -488,7 +509,7 @@ async fn bind_scheduler(
         shell: mezzo_scheduler_shell::Flags {
             master: master.to_string(),
             identity,
-            single_user: is_rootless(),
+            owners: flags.owners.clone(),
             ..defaults.flags.shell
         },
         port: flags.app_port,
@@ -523,7 +544,7 @@ async fn start_services(
     let shell = mezzo_scheduler_shell::Flags {
         master: master.to_string(),
         identity,
-        single_user: is_rootless(),
+        owners: flags.owners.clone(),
         ..defaults.flags.shell
     };
     let flags = mezzo_services::Flags { shell, port: flags.service_port, ..defaults.flags };

@@ -38,6 +38,8 @@ pub use local::listen_advice::listen_advice;
 pub use local::local_address::is_local_address;
 pub use local::local_server::is_untrusted_peer;
 #[cfg(feature = "server")]
+pub use local::owners::{LocalCaller, Owners};
+#[cfg(feature = "server")]
 pub use local::protected_directory::{
     DirectoryError, create_and_check, create_owner_writable, protected_directory,
 };

@@ -13,13 +13,14 @@
 //! | `http2` | limits for HTTP/2 frames and streams |
 //! | `grpc` | gRPC requests and messages |
 //! | `browser` | protection against DNS rebinding and cross-site requests |
-//! | `single_user` | refusal of the other users of the machine |
+//! | `audience` | refusal of tasks, and of the other users of the machine |
 //! | `confidential` | the connections that may carry secrets |
 //! | `body` | reading a request body within limits |
 //! | `heavy_work` | CPU-intensive requests |
 //! | `request_span` | the fields that name a request in the log |
 //! | `query` | query string parsing |
 
+mod audience;
 mod body;
 mod browser;
 mod confidential;
@@ -33,8 +34,8 @@ mod memory;
 mod query;
 mod request_span;
 mod serve;
-mod single_user;
 
+pub use audience::Audience;
 pub use body::{BodyError, BufferedBody, read_body};
 pub use browser::page_flags::PageFlags;
 pub use browser::web_pages::{PageError, PageRules};

@@ -81,8 +81,6 @@ pub struct Limits {
     /// server still handles all such requests that it has received, so their handlers must end by
     /// themselves.
     pub is_one_way: fn(&Method, &HeaderMap) -> bool,
-    /// Refuses all requests except those of root and of this process's user, from this machine.
-    pub single_user: bool,
 }
 
 impl Limits {
@@ -96,7 +94,6 @@ impl Limits {
             peer: PEER_TIMEOUT,
             unread: UNREAD_BYTES,
             is_one_way: |_, _| false,
-            single_user: false,
         }
     }
 }

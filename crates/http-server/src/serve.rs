@@ -6,12 +6,12 @@ use std::convert::Infallible;
 use std::io;
 use std::time::Duration;
 
-use axum::Router;
 use mezzo_access::Acceptor;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::{TcpListener, TcpStream};
 
 use self::connection_service::serve_connection;
+use crate::audience::Audience;
 use crate::browser::web_pages::PageRules;
 use crate::connections::connection_limiter::ConnectionLimiter;
 use crate::limits::{ACCEPT_PAUSE, Limits};
@@ -25,7 +25,7 @@ const AT_LIMIT_RESPONSE: &[u8] = b"HTTP/1.1 503 Service Unavailable\r\nConnectio
 
 /// The settings and resources that all connections of one listener share.
 struct Server {
-    router: Router,
+    audience: Audience,
     limits: Limits,
     budget: Budget,
     unread: UnreadResponses,
@@ -44,7 +44,7 @@ struct Server {
 /// [`SocketAddresses`]: mezzo_access::SocketAddresses
 pub async fn serve(
     listener: TcpListener,
-    router: Router,
+    audience: impl Into<Audience>,
     limits: Limits,
     limiter: ConnectionLimiter,
     budget: Budget,
@@ -52,7 +52,7 @@ pub async fn serve(
     pages: PageRules,
 ) -> Infallible {
     let unread = UnreadResponses::new(limits.unread);
-    let server = Server { router, limits, budget, unread, acceptor, pages };
+    let server = Server { audience: audience.into(), limits, budget, unread, acceptor, pages };
 
     // Dropping the set aborts its tasks.
     let mut connections = tokio::task::JoinSet::new();

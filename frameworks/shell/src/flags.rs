@@ -65,9 +65,9 @@ pub struct Flags {
     #[arg(long, help_heading = "Security")]
     pub insecure: bool,
 
-    /// Serve only root and the user of this process. Set by `mezzo dev` when it runs without root.
+    /// The only users to serve. Set by `mezzo dev`.
     #[arg(skip)]
-    pub single_user: bool,
+    pub owners: Option<mezzo_access::Owners>,
 
     #[command(flatten, next_help_heading = "Security")]
     pub pages: PageFlags,

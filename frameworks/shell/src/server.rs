@@ -11,8 +11,8 @@ use mezzo_access::{
 };
 use mezzo_enrollment::{Upkeep, register_expiry, with_users};
 use mezzo_http_server::{
-    Budget, ConnectionLimiter, Limits, MEMORY_BYTES, Share, connection_limit_for, raise_open_files,
-    serve,
+    Audience, Budget, ConnectionLimiter, Limits, MEMORY_BYTES, Share, connection_limit_for,
+    raise_open_files, serve,
 };
 use mezzo_telemetry::Heartbeat;
 use mezzo_types::dns_label;
@@ -85,7 +85,8 @@ impl Replica {
         let dns_name = format!("{}.mesos", dns_label(&self.name));
         let pages = self.flags.pages.rules(self.flags.ip, [&*self.flags.host(), &dns_name]);
 
-        serve(listener, api, self.limits, limiter, self.budget.clone(), acceptor, pages)
+        let audience = Audience { owners: self.flags.owners.clone(), ..api.into() };
+        serve(listener, audience, self.limits, limiter, self.budget.clone(), acceptor, pages)
     }
 
     /// Calls `ready` when the first leader is known, and then keeps [`leaders`](Self::leaders)
@@ -147,7 +148,7 @@ impl Server {
         let connections = connection_limit_for(raise_open_files(), Share::Half) / 2;
         let replica = Replica {
             principal: if flags.identity.token.is_some() { None } else { identity.principal(true) },
-            limits: Limits { single_user: flags.single_user, ..Limits::new(connections) },
+            limits: Limits::new(connections),
             acls: with_users(mezzo_plugins::current_acls(flags.acls.as_ref()), upkeep.as_ref()),
             budget: Budget::new(MEMORY_BYTES),
             leader: watch::Sender::default(),

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use axum::Router;
-use mezzo_http_server::{Budget, ConnectionLimiter, Limits, MEMORY_BYTES, Share};
+use mezzo_http_server::{Audience, Budget, ConnectionLimiter, Limits, MEMORY_BYTES, Share};
 use mezzo_master_relay::Follower;
 use mezzo_telemetry::Metrics;
 use tokio::net::TcpListener;
@@ -59,7 +59,7 @@ impl ApiServer {
 
         let serving = mezzo_http_server::serve(
             listener,
-            router,
+            Audience { owners: flags.owners.clone(), ..router.into() },
             limits,
             limiter.clone(),
             budget.clone(),
@@ -83,7 +83,6 @@ fn connection_limits(flags: &Flags) -> (Limits, ConnectionLimiter) {
     let limits = Limits {
         peer: flags.peer_timeout,
         is_one_way: mezzo_v0::is_message,
-        single_user: flags.single_user,
         ..Limits::new(connection_limit)
     };
     (limits, limiter)

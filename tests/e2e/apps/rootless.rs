@@ -1,6 +1,6 @@
 //! `mezzo dev` as an ordinary user.
 
-use std::fs::{self, File, Permissions};
+use std::fs::{self, Permissions};
 use std::os::unix::fs::{PermissionsExt, chown};
 use std::os::unix::process::CommandExt;
 use std::path::Path;
@@ -14,15 +14,15 @@ use super::{routed, wait};
 use crate::images::{assert_failed, succeeded};
 
 /// The ids of the users `nobody` and `daemon`.
-const OWNER: u32 = 65534;
-const STRANGER: u32 = 1;
+pub(super) const OWNER: u32 = 65534;
+pub(super) const STRANGER: u32 = 1;
 
 /// A home directory with the programs, because other users may be unable to reach the build
 /// directory.
-struct Home(TempDir);
+pub(super) struct Home(TempDir);
 
 impl Home {
-    fn create() -> Home {
+    pub(super) fn create() -> Home {
         let home = tempfile::tempdir().expect("a temporary directory should be created");
         for name in ["mezzo", "mezzo-launcher"] {
             let from = binary(name).expect("the binary should be built");
@@ -38,19 +38,23 @@ impl Home {
         Home(home)
     }
 
-    fn shell(&self, user: u32, line: &str) -> Command {
+    pub(super) fn shell(&self, user: u32, line: &str) -> Command {
         let mut command = Command::new("/bin/sh");
         let home = self.0.path();
         command.args(["-c", line]).uid(user).gid(user).current_dir(home).env_clear();
-        command.env("HOME", home).env("PATH", format!("{}:/usr/bin:/bin", home.display()));
+        command.env("HOME", home).env("PATH", self.path());
         command
     }
 
-    fn run_as(&self, user: u32, line: &str) -> Output {
+    pub(super) fn path(&self) -> String {
+        format!("{}:/usr/bin:/bin", self.0.path().display())
+    }
+
+    pub(super) fn run_as(&self, user: u32, line: &str) -> Output {
         output(&mut self.shell(user, line)).expect("the shell should run")
     }
 
-    fn run(&self, line: &str) -> String {
+    pub(super) fn run(&self, line: &str) -> String {
         succeeded(&self.run_as(OWNER, line))
     }
 
@@ -153,17 +157,6 @@ fn master_hides_its_files_from_other_processes_of_its_user() {
     let listing = home.run_as(OWNER, &format!("ls /proc/{}/root/", master.id()));
     master.kill().and_then(|()| master.wait()).expect("the master should end");
     assert_failed(&listing, "Permission denied");
-}
-
-#[test]
-fn root_is_warned_about_other_users() {
-    let directory = tempfile::tempdir().expect("a temporary directory should be created");
-    let data = directory.path().join("data");
-    let banner = directory.path().join("banner");
-    let stderr = File::create(&banner).expect("the file should be created");
-    let _dev = Dev::spawn(mezzo(&["dev", "--data-dir"]).arg(data).stderr(stderr));
-    let banner = fs::read_to_string(banner).expect("the file should be readable");
-    assert!(banner.contains("every user of this machine can now run tasks as root"), "{banner}");
 }
 
 /// A set-user-ID wrapper changes only the effective user.

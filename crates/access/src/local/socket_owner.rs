@@ -18,6 +18,8 @@ use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep};
 
 use crate::local::local_address::is_local_address;
+#[cfg(feature = "server")]
+use crate::local::socket_diagnostics;
 use crate::local::socket_table;
 
 /// Initial delay between checks while the server has not accepted the connection. Doubles after
@@ -71,6 +73,16 @@ impl SocketAddresses {
     /// `/proc/net/tcp` cannot be read.
     pub async fn client_owner(self) -> io::Result<SocketOwner> {
         self.peer_owner(Peer::Client, Duration::ZERO).await
+    }
+
+    /// Finds the client's end, if a process owns it.
+    #[cfg(feature = "server")]
+    pub(super) fn client_socket(self) -> io::Result<Option<socket_diagnostics::Socket>> {
+        let client = socket_diagnostics::find(self.peer, self.local)?;
+        // As in `find_owner`, the addresses may belong to a later connection by now.
+        let own = socket_diagnostics::find(self.local, self.peer)?;
+        let is_same = own.is_some_and(|own| u64::from(own.inode) == self.inode);
+        Ok(client.filter(|client| is_same && client.inode != 0))
     }
 
     async fn peer_owner(self, kind: Peer, max_wait: Duration) -> io::Result<SocketOwner> {

@@ -35,6 +35,7 @@ use crate::connections::metered_socket::MeteredSocket;
 use crate::connections::upgrades::{self, UpgradeSender};
 use crate::grpc::frames::Frames;
 use crate::grpc::grpc_requests::{grpc_refusal, is_grpc_path};
+use crate::heavy_work;
 use crate::http2::requests::{RequestQueue, with_requests};
 use crate::http2::unread_data::{TrackedBody, UnreadData};
 use crate::limits::{
@@ -50,7 +51,6 @@ use crate::memory::unread_responses::{
     UnsentChunk,
 };
 use crate::request_span::request_span;
-use crate::{heavy_work, single_user};
 
 /// Total size of the two buffers that tonic keeps for each open stream of the reflection and health
 /// services. The buffers count against the connection's memory, because a caller needs no
@@ -66,11 +66,13 @@ pub(super) fn serve_connection(
     let (upgrade, upgraded_protocol) = upgrades::channel(Arc::clone(&permit));
     let mut service = ConnectionService::new(server, &stream, permit, upgrade);
     let acceptor = server.acceptor.clone();
+    // Boxed, so that the connections of other servers do not pay for the size of this future.
+    let restricted = (server.audience.owners.is_some())
+        .then(|| Box::pin(server.audience.clone().router_for(service.addresses)));
 
     async move {
-        if service.limits.single_user {
-            let router = single_user::restrict(service.router, service.addresses);
-            service.router = Box::pin(router).await;
+        if let Some(router) = restricted {
+            service.router = router.await;
         }
         let Some(stream) = service.handshake(acceptor, stream).await else { return };
 
@@ -206,7 +208,7 @@ impl ConnectionService {
         upgrade: UpgradeSender,
     ) -> Self {
         Self {
-            router: server.router.clone(),
+            router: server.audience.router.clone(),
             limits: server.limits,
             budget: server.budget.clone(),
             memory: server.unread.connection_of(permit.principal()),
