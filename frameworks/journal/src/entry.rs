@@ -69,6 +69,8 @@ pub enum Kind {
     Plan,
     /// An instance or a node has crashed outside an outage.
     Crash,
+    /// An instance has outlasted its grace period, and has got SIGKILL.
+    ForcedStop,
     Down,
     CrashLoop,
     ReleaseFailed,

@@ -6,6 +6,7 @@ use std::io::{BufRead, BufReader};
 use anyhow::{Context, Result, ensure};
 use mezzo_tests_harness::{JoinedCluster, Machine, retry};
 
+use super::Fixture;
 use crate::enrollment::assert_contains;
 use crate::https::words;
 
@@ -63,4 +64,18 @@ fn developer_reads_and_follows_the_events_of_both_schedulers() -> Result<()> {
     follower.wait()?;
     assert_contains(&end, "resolved: removed");
     Ok(())
+}
+
+#[test]
+fn only_a_stop_that_ends_with_sigkill_is_an_event() {
+    let fixture = Fixture::start();
+    for (name, script) in [("deaf", "trap '' TERM"), ("polite", "true")] {
+        let flags = format!("app create {name} --grace 1s --wait -- sh -c");
+        fixture.mezzo(&[words(&flags), vec![&format!("{script}; exec sleep 600")]].concat());
+        fixture.mezzo(&["app", "scale", name, "0", "--wait"]);
+    }
+
+    let of_deaf = fixture.mezzo(&["events", "deaf"]);
+    assert!(of_deaf.contains("instance 0 got SIGKILL"), "{of_deaf}");
+    assert!(!fixture.mezzo(&["events", "polite"]).contains("SIGKILL"));
 }

@@ -15,7 +15,7 @@ export type Entry = {
   problem: Problem | null;
 };
 
-export type Kind = "release" | "rollback" | "change" | "plan" | "crash" | "down" | "crashLoop" | "releaseFailed" | "jobFailed" | "jobMissed" | "planFailed" | "planMissed" | "finding" | "other";
+export type Kind = "release" | "rollback" | "change" | "plan" | "crash" | "forcedStop" | "down" | "crashLoop" | "releaseFailed" | "jobFailed" | "jobMissed" | "planFailed" | "planMissed" | "finding" | "other";
 
 export type Page = {
   entries: Array<Entry>;

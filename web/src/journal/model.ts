@@ -12,6 +12,7 @@ export const KIND_LABELS: Record<Kind, string> = {
   change: "Change",
   plan: "Plan",
   crash: "Crash",
+  forcedStop: "Forced stop",
   down: "Down",
   crashLoop: "Crash loop",
   releaseFailed: "Failed release",

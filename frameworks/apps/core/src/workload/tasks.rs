@@ -15,6 +15,7 @@ use super::instances::{ask_master, is_agent_lost};
 use super::target::{Kind, Stage};
 use super::{RunNews, Workload, gang_attempt, resize, rollout, scale_order};
 use crate::chronicle::failures::report_crash;
+use crate::chronicle::stops::report_forced_stop;
 use crate::context::Context;
 use crate::instance::{Phase, VolumeState, message_of};
 use crate::kept_volumes::KeptReservation;
@@ -73,6 +74,7 @@ impl Workload {
         if let Some(attempt) = &mut self.record.attempt {
             attempt.note_progress(status, cx.now);
         }
+        report_forced_stop(instance, status, cx);
         let has_other_image = instance.has_other_image(status);
 
         // Clients of `/v2/events` expect each state that Marathon reports.
