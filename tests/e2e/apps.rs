@@ -20,6 +20,7 @@ mod offers;
 mod pods;
 pub mod prometheus;
 mod quotas;
+mod refusals;
 mod rest;
 mod rootless;
 mod shutdown;

@@ -98,6 +98,7 @@ const KERNEL_FEATURES: &[Group] = &[
             | binary(images) & test(/^(collection::(full_disk_|sizes_that)|crashes::power_loss)/)
             | test(/^(apps::full_disks|attacks::disk_attacks|disks::(growth|reserve|slow))::/)
             | test(/^disks::(damaged::(task_survives|full_|agent_recovers)|limits::space_that_xfs)/)
+            | test(/^apps::refusals::update_on_a_full_disk/)
             | test(/^disks::faults::(full_|agent_without|copy_to|unmounted|read_only)/)
             | test(/^diagnostics::(host::finds_disk|status::shows_full)/)
             | test(/^images::(confinement::privileged_|volumes::(named_volumes_outlive|host_paths_must))/)",
