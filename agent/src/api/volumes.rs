@@ -8,8 +8,8 @@ use mezzo_agent_containerizer::disks::{Disks, NamedVolumeError, VolumeUsage};
 use mezzo_agent_containerizer::volumes::Volumes;
 use mezzo_authorization::Action;
 use mezzo_proto::v1::agent::{
-    ListVolumesRequest, ListVolumesResponse, RemoveVolumeRequest, RemoveVolumeResponse,
-    StoredVolume, volumes_server,
+    ExamineVolumesRequest, ListVolumesRequest, ListVolumesResponse, RemoveVolumeRequest,
+    RemoveVolumeResponse, StoredVolume, VolumeChanges, volumes_server,
 };
 use tokio::sync::Mutex;
 use tonic::{Request, Response, Status};
@@ -95,5 +95,12 @@ impl volumes_server::Volumes for VolumeApi {
         let outcome = self.remove_named(&caller, role, name).await;
         audit_guard.log_outcome(&outcome.as_ref().map_err(Status::message));
         outcome.map(|()| Response::new(RemoveVolumeResponse {}))
+    }
+
+    async fn examine(
+        &self,
+        _: Request<ExamineVolumesRequest>,
+    ) -> Result<Response<VolumeChanges>, Status> {
+        Err(Status::unimplemented("this agent does not watch volumes"))
     }
 }

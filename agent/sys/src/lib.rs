@@ -46,6 +46,7 @@ mod capabilities;
 mod descriptor;
 mod exec;
 mod file_access;
+mod file_time;
 mod fork;
 mod inherited;
 mod kcmp;
@@ -82,6 +83,7 @@ pub use capabilities::{
 };
 pub use exec::execute;
 pub use file_access::{FileAccess, with_file_access};
+pub use file_time::file_time;
 pub use fork::{KeptFds, Parent, fork, fork_into_cgroup, lacks_clone3};
 pub use inherited::inherited_descriptors;
 pub use kcmp::share_descriptors;

@@ -82,6 +82,7 @@ pub const POINTS: &[Point] = &[
     // The agent: a task's launch.
     point("agent.launch.recorded", "the launch is checkpointed; nothing is created yet"),
     point("agent.launch.sandboxed", "the sandbox is created"),
+    point("agent.view.file_copied", "one entry of an image is in its volume"),
     point("agent.view.file_delivered", "one file of a delivery is in its volume"),
     point("agent.launch.fetched", "the task's URIs are fetched"),
     point("agent.launch.grouped", "the cgroups are created, without limits"),

@@ -55,7 +55,8 @@ pub use segments::{SEGMENT_BYTES_MAX, Segments, segment_keys};
 pub use stop_signal::parse_stop_signal;
 pub use sysctl::is_container_sysctl;
 pub use view::{
-    DELIVERED_FILES_MAX, DeliveredFile, DeliveryRequest, PAUSE_MAX, ViewRequest, viewed_volume_ids,
+    DELIVERED_FILES_MAX, DeliveredFile, DeliveryRequest, PAUSE_MAX, SEEDS_MAX, SeedRequest,
+    ViewRequest, viewed_volume_ids,
 };
 pub use volumes::{FileRequest, TmpfsRequest, VolumeRequest, VolumeSource};
 
@@ -223,6 +224,7 @@ impl ContainerRequest {
         request.check_file_owners()?;
         request.check_external_volumes()?;
         request.check_deliveries()?;
+        request.check_seeds()?;
         request.check_sysctls()?;
         let is_invalid = |name: &&String| {
             name.len() > HOSTNAME_BYTES_MAX || name.contains(|c: char| !c.is_ascii_graphic())

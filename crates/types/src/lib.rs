@@ -78,10 +78,10 @@ pub use container::{
     CommandOverrides, ContainerError, ContainerRequest, DELIVERED_FILES_MAX, DeliveredFile,
     DeliveryRequest, DnsRequest, ExternalVolumeRequest, FileRequest, HOST_NETWORK,
     IMAGE_HOLDERS_MAX, ImageRequest, IoLimits, LogRequest, NO_NETWORK, NetworkMode, NetworkRequest,
-    PAUSE_MAX, PortMapping, PortProtocol, Rlimit, SEGMENT_BYTES_MAX, SeccompRequest, Segments,
-    TmpfsRequest, VOLUME_DRIVERS_MAX, ViewRequest, VolumeRequest, VolumeSource, allows_host_path,
-    capability_bit, is_cluster_network, is_container_sysctl, is_time_zone_file, parse_stop_signal,
-    segment_keys, validate_volume_name, viewed_volume_ids,
+    PAUSE_MAX, PortMapping, PortProtocol, Rlimit, SEEDS_MAX, SEGMENT_BYTES_MAX, SeccompRequest,
+    SeedRequest, Segments, TmpfsRequest, VOLUME_DRIVERS_MAX, ViewRequest, VolumeRequest,
+    VolumeSource, allows_host_path, capability_bit, is_cluster_network, is_container_sysctl,
+    is_time_zone_file, parse_stop_signal, segment_keys, validate_volume_name, viewed_volume_ids,
 };
 pub use container::{ContainerNeed, UnmetNeed};
 pub use dns_label::dns_label;
@@ -127,7 +127,9 @@ pub use secret_name::{
     BACKUP_STORAGE_SECRET, SECRET_BYTES_MAX, SERVICE_SCHEME, SecretName, SecretNameError,
     service_role,
 };
-pub use secrets::{ATTACHED_LOGIN_KEY, HasSecrets, pull_secrets, restore_references};
+pub use secrets::{
+    ATTACHED_LOGIN_KEY, HasSecrets, pull_secrets, restore_references, volume_images,
+};
 pub use segment_names::{
     INSTANCE_INDEX, INSTANCE_NUMBER, LINK_TO_SELF, LINKS_MAX, SEGMENT_NAMES_MAX, is_link,
     is_name_pattern, segment_name_key,

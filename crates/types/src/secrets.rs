@@ -42,13 +42,20 @@ pub trait HasSecrets: Clone {
     }
 }
 
+/// Returns the image that a volume mounts, or the images of its seeds.
+pub fn volume_images(volume: &mut v1::Volume) -> impl Iterator<Item = &mut v1::Image> {
+    let views = volume.source.iter_mut().flat_map(|source| &mut source.view);
+    let seeds = views.flat_map(|view| &mut view.seeds);
+    volume.image.iter_mut().chain(seeds.map(|seed| &mut seed.image))
+}
+
 /// Returns the name and the pull secret of each Docker image of a container.
 pub fn pull_secrets(
     container: &mut v1::ContainerInfo,
 ) -> impl Iterator<Item = (&str, &mut Option<v1::Secret>)> {
-    let root = container.mesos.iter_mut().map(|mesos| &mut mesos.image);
-    let volumes = container.volumes.iter_mut().map(|volume| &mut volume.image);
-    let images = root.chain(volumes).filter_map(|image| image.as_mut()?.docker.as_mut());
+    let root = container.mesos.iter_mut().flat_map(|mesos| &mut mesos.image);
+    let volumes = container.volumes.iter_mut().flat_map(volume_images);
+    let images = root.chain(volumes).filter_map(|image| image.docker.as_mut());
     let docker = container.docker.iter_mut().map(|docker| (&*docker.image, &mut docker.config));
     images.map(|image| (&*image.name, &mut image.config)).chain(docker)
 }

@@ -105,7 +105,7 @@ fn remove_confidential(info: &mut v1::TaskInfo) {
     }
 
     let root_image = mesos.as_mut().and_then(|mesos| mesos.image.as_mut());
-    let images = volumes.iter_mut().filter_map(|volume| volume.image.as_mut()).chain(root_image);
+    let images = volumes.iter_mut().flat_map(mezzo_types::volume_images).chain(root_image);
     for image in images.filter_map(|image| image.docker.as_mut()) {
         image.credential = None;
     }

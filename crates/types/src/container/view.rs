@@ -8,12 +8,16 @@ use mezzo_proto::v1;
 use mezzo_proto::v1::volume::source::{Type, View, view};
 
 use super::volumes::normalized;
-use super::{ContainerError, ContainerRequest, FileRequest, VolumeRequest, VolumeSource};
+use super::{
+    ContainerError, ContainerRequest, FileRequest, ImageRequest, VolumeRequest, VolumeSource,
+};
 use crate::{format_duration, validate_id};
 
 /// Maximum number of files of a delivery. The agent reads them all to tell whether they have
 /// changed.
 pub const DELIVERED_FILES_MAX: usize = 256;
+/// Maximum number of seeds in all views of a task. The agent pulls their images at the same time.
+pub const SEEDS_MAX: usize = 32;
 /// Maximum time for which a view can freeze other tasks.
 pub const PAUSE_MAX: Duration = Duration::from_mins(10);
 /// Permission bits of a delivered file that has no mode.
@@ -32,6 +36,20 @@ pub struct ViewRequest {
     pub whole: bool,
     /// Maximum time for which the volume's other writers are frozen.
     pub pause: Option<Duration>,
+    /// The name of the task's service, whose image fills the volume once.
+    pub user: Option<String>,
+    pub seeds: Vec<SeedRequest>,
+}
+
+/// A validated [`view::Seed`].
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct SeedRequest {
+    pub user: String,
+    pub image: ImageRequest,
+    /// A normalized absolute path in the image.
+    pub path: String,
+    /// As in [`ViewRequest`].
+    pub subpath: String,
 }
 
 /// A validated [`view::Delivery`].
@@ -56,12 +74,10 @@ impl ViewRequest {
         validate_id(id).map_err(|error| {
             ContainerError::with_value("the persistence id", id, error.to_string())
         })?;
-        let subpath = match view.subpath() {
-            "" => String::new(),
-            path => path_in_volume("the subpath", path)?,
-        };
-        if view.whole() && (!subpath.is_empty() || view.copy_image() || view.delivery.is_some()) {
-            let rule = "a whole view cannot have a subpath, copy_image or a delivery";
+        let subpath = parse_subpath(view.subpath())?;
+        let adds_files = view.copy_image() || view.delivery.is_some() || !view.seeds.is_empty();
+        if view.whole() && (!subpath.is_empty() || adds_files) {
+            let rule = "a whole view cannot have a subpath, copy_image, seeds or a delivery";
             return Err(ContainerError::with_value("the view of", id, rule));
         }
 
@@ -73,8 +89,30 @@ impl ViewRequest {
             overdraft: view.overdraft(),
             whole: view.whole(),
             pause: view.pause.map(|time| parse_pause(id, time)).transpose()?,
+            user: view.user.clone(),
+            seeds: view.seeds.iter().map(SeedRequest::parse).collect::<Result<_, _>>()?,
         })
     }
+}
+
+impl SeedRequest {
+    fn parse(seed: &view::Seed) -> Result<Self, ContainerError> {
+        const FIELD: &str = "the seed's path";
+        if !seed.path.starts_with('/') {
+            return Err(ContainerError::with_value(FIELD, &seed.path, "it must be absolute"));
+        }
+
+        Ok(SeedRequest {
+            user: seed.user.clone(),
+            image: ImageRequest::parse(&seed.image)?,
+            path: normalized(FIELD, &seed.path)?,
+            subpath: parse_subpath(seed.subpath())?,
+        })
+    }
+}
+
+fn parse_subpath(path: &str) -> Result<String, ContainerError> {
+    if path.is_empty() { Ok(String::new()) } else { path_in_volume("the subpath", path) }
 }
 
 fn parse_pause(id: &str, time: v1::DurationInfo) -> Result<Duration, ContainerError> {
@@ -143,6 +181,17 @@ impl ContainerRequest {
             VolumeSource::View(view) => Some((volume, view)),
             _ => None,
         })
+    }
+
+    /// Returns the seeds of all views, each with its view.
+    pub fn seeds(&self) -> impl Iterator<Item = (&ViewRequest, &SeedRequest)> {
+        self.views().flat_map(|(_, view)| view.seeds.iter().map(move |seed| (view, seed)))
+    }
+
+    pub(super) fn check_seeds(&self) -> Result<(), ContainerError> {
+        let Some((_, seed)) = self.seeds().nth(SEEDS_MAX) else { return Ok(()) };
+        let rule = format!("a task may have at most {SEEDS_MAX} seeds");
+        Err(ContainerError::with_value("the seed of", &seed.user, rule))
     }
 
     /// Validates the request for any container but that of a command task outside a pod.

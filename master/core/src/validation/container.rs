@@ -44,7 +44,8 @@ pub(super) fn check(
     for (path, file) in deliveries.flat_map(|delivery| &delivery.files) {
         check_secret(&format!("{subject}: the delivered file '{path}'"), &file.content)?;
     }
-    for secret in request.images().filter_map(|image| image.credentials.as_ref()) {
+    let images = request.images().chain(request.seeds().map(|(_, seed)| &seed.image));
+    for secret in images.filter_map(|image| image.credentials.as_ref()) {
         check_secret(&format!("{subject}: the image's pull secret"), secret)?;
     }
 

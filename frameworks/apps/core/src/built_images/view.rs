@@ -329,7 +329,7 @@ impl<'a> ImageView<'a> {
             }
 
             let root = container.mesos.iter_mut().flat_map(|mesos| &mut mesos.image);
-            let mounted = container.volumes.iter_mut().flat_map(|volume| &mut volume.image);
+            let mounted = container.volumes.iter_mut().flat_map(mezzo_types::volume_images);
             for image in root.chain(mounted) {
                 self.add_holders(image);
             }

@@ -29,7 +29,7 @@ pub(super) fn add(app: &App, ports: &[Port<'_>], task: &mut v1::TaskInfo) {
         health_checks: health_checks.collect(),
         readiness_check: readiness_check.or_else(|| awaited_port(app, ports)),
         pre_stop: app.mezzo.pre_stop_command().map(shell),
-        termination_message: None,
+        ..Lifecycle::default()
     };
     task.lifecycle = (lifecycle != Lifecycle::default()).then(|| Box::new(lifecycle));
 }
