@@ -8,7 +8,7 @@ use mezzo_apps_model::backup::StartBackup;
 use mezzo_types::ProblemKind;
 use serde_json::json;
 
-use crate::cluster::{Cluster, ClusterExt};
+use crate::cluster::Cluster;
 use crate::operations::{DB, running, shop, writer};
 use crate::simulation::pick;
 use crate::world::{World, app, id, resident};
