@@ -65,7 +65,9 @@ use self::project::{MessageFlag, PullFlag};
 pub(crate) use self::routes::settings::{RouterSettingsArguments, router_settings};
 pub(crate) use self::routes::{RoutesArguments, routes};
 pub(crate) use self::secret::input::read as read_secret;
-pub(crate) use self::secret::{SecretArguments, default_role_of_apps, secret, service_references};
+pub(crate) use self::secret::{
+    SecretArguments, default_role_of_apps, role_of_apps, secret, service_references,
+};
 pub(crate) use self::sole_images::SoleImages;
 pub(crate) use self::tasks::{AppTasks, instance_of};
 pub(crate) use self::volumes::{all_volumes, is_superseded, volume_name};

@@ -45,6 +45,8 @@ fn stable_address_and_policy_survive_updates_and_killed_daemons() -> Result<()> 
         let stranger = bed.client("other", NEAR, &in_image)?;
         client.wait_for_page("web", "first")?;
         let address = client.resolve("web.shop.mezzo.internal")?.concat();
+        stranger.check_is_dropped(&address)?;
+        bed.admit_all_roles()?;
         stranger.wait_for_page(&address, "first")?;
         check_is_private(&bed.laptop, &bed.task("web")?, ECHO_PORT)?;
 
@@ -101,12 +103,13 @@ fn connection_ends_when_machine_of_its_server_is_removed() -> Result<()> {
 }
 
 #[test]
-fn packets_take_fast_path_by_default_and_count_once_on_both_paths() -> Result<()> {
+fn unfiltered_packets_take_fast_path_and_count_once_on_both_paths() -> Result<()> {
     const METER: &str =
         "table ip tally { chain c { type filter hook forward priority 0; udp dport 9 counter; }; }";
     const SEND: &str = "import socket, sys; socket.socket(type=socket.SOCK_DGRAM).sendto(bytes(972), (sys.argv[1], 9))";
 
     Testbed::with_two_agents(|bed| {
+        bed.admit_all_roles()?;
         bed.serve("web", FAR, "")?;
         let address = address_of(&bed.task("web")?)?;
         bed.agents[NEAR].host().shell(&format!("nft '{METER}'"))?;

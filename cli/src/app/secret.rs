@@ -19,8 +19,8 @@ use mezzo_types::{SecretName, UNRESERVED_ROLE, normalize_registry_host};
 use serde::Serialize;
 
 use self::role::RoleSecrets;
-pub(crate) use self::uses::default_role_of_apps;
 pub(super) use self::uses::find_scheduler;
+pub(crate) use self::uses::{default_role_of_apps, role_of_apps};
 use super::client::SchedulerFlag;
 use super::deploy::{DeployFlags, ValueFlags, WaitFlags};
 use crate::arguments::Global;

@@ -35,7 +35,7 @@ pub(crate) struct SettingFlags {
     #[arg(long)]
     port: Option<u16>,
 
-    /// Roles that may connect to a task without --allow-from; initially all-roles.
+    /// Roles that may connect to a task without --allow-from; initially own-role.
     #[arg(long, value_enum, value_name = "POLICY")]
     default_policy: Option<Policy>,
 

@@ -88,6 +88,9 @@ pub(crate) async fn run(global: &Global, mut arguments: RunArguments) -> Result<
     }
     locate_built_image(global, &mut arguments).await?;
     secrets::check(global, &mut arguments).await?;
+    if !arguments.has_role(global) && arguments.secret_references().is_empty() {
+        arguments.role = arguments.network.role_that_apps_admit(global).await;
+    }
     let role = arguments.role(global).to_owned();
     arguments.network.prepare(global, &role).await?;
 

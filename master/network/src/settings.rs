@@ -35,9 +35,10 @@ struct Tunnel {
 }
 
 impl Settings {
-    /// Returns the settings of a network on one machine, whose agents choose their own subnets.
+    /// Returns the settings of a network on one machine, whose agents choose their own subnets. As
+    /// in each new network, a task admits only its own role by default.
     pub fn local() -> Self {
-        Self { tunnel: None, isolate_roles: false, vip_ranges: Vec::new() }
+        Self { tunnel: None, isolate_roles: true, vip_ranges: Vec::new() }
     }
 
     /// Returns the settings of a network with a tunnel on the UDP port `port`.

@@ -104,6 +104,11 @@ impl Testbed {
         self.cluster.first.run(&arguments(line, &[]))
     }
 
+    /// Sets the policy that the clusters of Mezzo 0.3 have.
+    pub(super) fn admit_all_roles(&self) -> Result<()> {
+        self.operate("cluster network set --default-policy all-roles").map(drop)
+    }
+
     /// Returns the flags that deploy an app on one agent.
     pub(super) fn on(&self, agent: usize) -> String {
         format!("--constraint hostname:IS:{} {DEPLOYMENT_FLAGS}", self.agents[agent].ip())

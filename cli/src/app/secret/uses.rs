@@ -39,6 +39,13 @@ pub(crate) async fn default_role_of_apps(client: &Client) -> Result<String, Fail
     Ok(client.get::<Defaults>(&format!("{PREFIX}/defaults")).await?.role)
 }
 
+/// Like [`default_role_of_apps`], if the cluster has an app scheduler that answers.
+pub(crate) async fn role_of_apps(global: &Global, master: &Master) -> Option<String> {
+    let flag = SchedulerFlag::from_environment();
+    let client = find_scheduler(global, master, &flag).await.ok()??;
+    default_role_of_apps(&client).await.ok()
+}
+
 /// Returns the uses of all secrets of a role.
 pub(super) async fn of_role(client: &Client, role: &str) -> Result<Vec<SecretUse>, Failure> {
     Ok(client.get(&format!("{PREFIX}/secrets?role={}", percent_encoded(role))).await?)

@@ -77,7 +77,8 @@ pub(crate) struct RunArguments {
     pub(crate) user: Option<String>,
 
     /// Role whose resources are used [default: the role of a built image; else the context's role;
-    /// else the default role of apps if only that role has the task's secrets; else *]
+    /// else the default role of apps if only that role has the task's secrets, or may connect to
+    /// those apps on --network cluster; else *]
     #[arg(long)]
     pub(super) role: Option<String>,
 
@@ -181,6 +182,11 @@ impl RunArguments {
 
     pub(crate) fn role<'a>(&'a self, global: &'a Global) -> &'a str {
         self.role.as_deref().or(global.default_role.as_deref()).unwrap_or("*")
+    }
+
+    /// Returns whether a flag or the context has chosen the role.
+    pub(super) fn has_role(&self, global: &Global) -> bool {
+        self.role.is_some() || global.default_role.is_some()
     }
 
     /// Returns the secrets that the flags name.

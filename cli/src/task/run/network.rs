@@ -8,6 +8,7 @@ use mezzo_sdk::v1::master::GetNetworkRequest;
 use mezzo_sdk::{Port, Task};
 use mezzo_types::{CLUSTER_NETWORK, PRIMARY_ZONE, PortMapping, is_cluster_network};
 
+use crate::app::role_of_apps;
 use crate::arguments::Global;
 use crate::arguments::values::positive_amount;
 use crate::output::failure::Failure;
@@ -76,6 +77,21 @@ impl NetworkArguments {
             task = task.egress_limit(limit);
         }
         task
+    }
+
+    /// Returns the default role of apps if the task joins the cluster network, and those apps would
+    /// deny any other role.
+    pub(crate) async fn role_that_apps_admit(&self, global: &Global) -> Option<String> {
+        if !self.network.as_deref().is_some_and(is_cluster_network) {
+            return None;
+        }
+
+        let master = global.connect().await.ok()?;
+        let settings = master.cluster_network(GetNetworkRequest::default()).await.ok()?.settings?;
+        if !settings.isolate_roles {
+            return None;
+        }
+        role_of_apps(global, &master).await
     }
 
     /// Checks that the cluster network is on if the task needs it, and chooses the search domain.

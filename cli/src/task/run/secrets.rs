@@ -1,13 +1,11 @@
 //! Checks the secrets of `mezzo run` before it waits for offers.
 
-use mezzo_access::SchedulerKind;
 use mezzo_apps_model::{MissingSecret, referenced_service};
 use mezzo_sdk::Master;
 
 use super::RunArguments;
-use crate::app::default_role_of_apps;
+use crate::app::role_of_apps;
 use crate::arguments::Global;
-use crate::client::scheduler::Client;
 use crate::output::failure::{Failure, note, warn};
 
 /// Refuses secrets that no agent can get. May choose the role, if the user has chosen no role.
@@ -33,8 +31,7 @@ pub(super) async fn check(global: &Global, arguments: &mut RunArguments) -> Resu
     }
 
     if missing.len() == references.len()
-        && arguments.role.is_none()
-        && global.default_role.is_none()
+        && !arguments.has_role(global)
         && let Some(role) = role_of_apps_with(global, &master, &references).await
     {
         note(&format!("using the role {role}, which has the secrets"));
@@ -58,8 +55,7 @@ async fn role_of_apps_with(
     master: &Master,
     references: &[String],
 ) -> Option<String> {
-    let scheduler = Client::new(global, SchedulerKind::APPS, None).await.ok()?;
-    let role = default_role_of_apps(&scheduler).await.ok()?;
+    let role = role_of_apps(global, master).await?;
     let found = master.find_secrets(&role, references).await.ok()?;
     (!found.versions.contains(&0)).then_some(role)
 }

@@ -154,7 +154,7 @@ fn refused_settings_change_nothing() {
     assert!(world.log.is_empty());
 
     world.update(r#"{"enable":true,"force":true}"#).unwrap();
-    world.update(r#"{"isolate_roles":true}"#).expect("the range should not be checked again");
+    world.update(r#"{"isolate_roles":false}"#).expect("the range should not be checked again");
     assert_eq!(world.memberships["a"].subnet, "10.192.0.0/22");
 }
 
@@ -182,6 +182,22 @@ fn full_disk_stops_only_changes_of_the_settings() {
     world.set_task("t", Some(Task::at("a", "10.0.0.2")));
     world.publish("db", [stable("db.mezzo.internal", &["t"])]);
     assert_eq!(world.backends("db.mezzo.internal"), ["0>10.0.0.2:0"]);
+}
+
+#[test]
+fn new_network_isolates_roles_but_a_stored_network_keeps_its_policy() {
+    let isolates = |world: &World| world.details().settings.unwrap().isolate_roles;
+    assert!(isolates(&World::with(Some(Settings::local()))));
+
+    let world = &mut World::with(None);
+    world.update(r#"{"enable":true}"#).unwrap();
+    assert!(isolates(world));
+
+    // Mezzo 0.3 has stored the same record for a network whose policy was never set.
+    world.update(r#"{"isolate_roles":false}"#).unwrap();
+    world.fail_over();
+    world.update(r#"{"enable":true,"port":5000}"#).unwrap();
+    assert!(!isolates(world));
 }
 
 #[test]

@@ -15,6 +15,8 @@ const VICTIM_PORT: u16 = 9000;
 #[test]
 fn no_task_and_no_outsider_can_forge_tunnel_packets_or_addresses() -> Result<()> {
     Testbed::with_two_agents(|bed| {
+        // A filter would hide the packets that get through.
+        bed.admit_all_roles()?;
         let victim = Victim::start(bed)?;
         let machine = bed.agents[FAR].ip();
         // A packet for the gateway of the victim's subnet travels inside the tunnel.

@@ -51,6 +51,7 @@ fn peer_names_list_all_instances_and_stable_address_only_working_instances() -> 
 #[test]
 fn vip_labels_connect_all_kinds_of_networks() -> Result<()> {
     Testbed::with_two_agents(|bed| {
+        bed.admit_all_roles()?;
         bed.operate("cluster network set --vip-ranges 198.51.100.0/24")?;
         let mut clients = Vec::new();
         for network in ["host", "bridge", "dcos"] {

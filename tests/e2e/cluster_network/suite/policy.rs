@@ -13,6 +13,7 @@ const SHARED: &str = "shared.shop.mezzo.internal";
 #[test]
 fn default_policy_admits_only_the_own_role_and_counts_denials() -> Result<()> {
     Testbed::with_two_agents(|bed| {
+        bed.admit_all_roles()?;
         bed.serve("private", FAR, "-p 31080:80")?;
         bed.serve("shared", FAR, "--health-tcp 80 --allow-from other")?;
 
@@ -57,7 +58,7 @@ fn default_policy_admits_only_the_own_role_and_counts_denials() -> Result<()> {
 #[test]
 fn stopped_agent_gets_no_packets_from_an_address_that_may_have_changed_hands() -> Result<()> {
     Testbed::with_two_agents(|bed| {
-        bed.serve("open", FAR, "")?;
+        bed.serve("open", FAR, "--allow-from-all")?;
         let server = address_of(&bed.task("open")?)?.to_string();
         bed.agents[FAR].stop()?;
         retry("the suspicion", || {

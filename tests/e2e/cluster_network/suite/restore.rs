@@ -15,6 +15,7 @@ const SET_POLICY: &str = "cluster network set --default-policy own-role";
 #[test]
 fn tasks_keep_backends_names_and_filters_that_the_backup_lacks() -> Result<()> {
     Testbed::with_two_agents(|bed| {
+        bed.admit_all_roles()?;
         bed.serve("web", FAR, "")?;
         let backup = bed.cluster.first.directory().join("backup").display().to_string();
         bed.cluster.first.run(&["log", "backup", &backup])?;
