@@ -38,6 +38,7 @@ mod versions;
 mod volumes;
 
 use mezzo_apps_model::api::{Apply, ApplyMode, PREFIX, Restart};
+use mezzo_apps_model::defaults::DefaultSet;
 use mezzo_apps_model::{PathId, unbuilt_image};
 use mezzo_builds::BuiltImage;
 use serde_json::Value;
@@ -300,20 +301,16 @@ impl<F: clap::Args + SpecificFlags> Definition<F> {
     }
 
     async fn request(&self, client: &Client, mode: ApplyMode) -> Result<Apply, Failure> {
-        let definition = if mode == ApplyMode::Update {
-            self.patch(client).await?
-        } else {
-            let defaults = self.task.defaults(&self.app.id(client)?, &client.global)?;
-            let mut draft = self.fill_in(client, defaults).await?;
-            Defaults::of(&client.global).fill_in(&mut draft.changes);
+        if mode == ApplyMode::Update {
+            return Ok(Apply { definition: self.patch(client).await?, mode, ..Apply::default() });
+        }
 
-            // Each change of the sources replaces the tasks, which must not empty a `VOLUME`.
-            if self.build.are_given() && draft.changes.mezzo.job.is_none() {
-                draft.changes.mezzo.image_volumes.get_or_insert_default();
-            }
-            draft.into_json()
-        };
-        Ok(Apply { definition, mode, ..Apply::default() })
+        let draft = self.task.begin(&self.app.id(client)?, &client.global)?;
+        let mut draft = self.fill_in(client, draft).await?;
+        Defaults::of(&client.global).fill_in(&mut draft.changes);
+
+        let definition = draft.into_json();
+        Ok(Apply { definition, mode, defaults: DefaultSet::Mezzo, ..Apply::default() })
     }
 
     /// Returns the merge patch for an app, or a list of patches for the backups of a project.

@@ -58,14 +58,17 @@ impl Client {
         request: impl Serialize,
     ) -> Result<Plan, RequestError> {
         let mut answer = self.call(Method::POST, path, Some(json!(request))).await;
-        if let Err(RequestError::Refused(_, refusal)) = &mut answer
-            && (refusal.details.iter().any(shows_missing_volumes)
-                || refusal.message.contains("unknown field `mustStart`"))
-        {
-            refusal.details.clear();
-            refusal.message = "the app scheduler is older than Mezzo 0.3, and has no volumes of \
-                projects; upgrade all masters, or use the command line of 0.2"
-                .to_owned();
+        if let Err(RequestError::Refused(_, refusal)) = &mut answer {
+            if refusal.message.contains("unknown field `defaults`") {
+                refusal.message = "the app scheduler is older than this command line, and lacks \
+                    its defaults; upgrade all masters, or use the command line of their release"
+                    .to_owned();
+            } else if refusal.details.iter().any(shows_missing_volumes) {
+                refusal.details.clear();
+                refusal.message = "the app scheduler is older than Mezzo 0.3, and has no volumes \
+                    of projects; upgrade all masters, or use the command line of 0.2"
+                    .to_owned();
+            }
         }
         answer
     }

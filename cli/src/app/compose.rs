@@ -13,6 +13,7 @@ use std::time::UNIX_EPOCH;
 
 use mezzo_apps_compose::{DefaultFiles, Options, Translation, translate};
 use mezzo_apps_model::api::{self, Apply, PREFIX, Plan};
+use mezzo_apps_model::defaults::DefaultSet;
 use mezzo_apps_model::{App, PathId, Timestamp};
 use mezzo_sdk::v1::master::response::GetAgents;
 use serde_json::Value;
@@ -119,6 +120,7 @@ pub(super) async fn apply(
             dry_run: deploy.dry_run,
             force: deploy.force,
             must_start: true,
+            defaults: DefaultSet::Compose,
             pending_secrets: translation.secrets.keys().cloned().collect(),
             ..template
         },

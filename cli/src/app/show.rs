@@ -66,7 +66,10 @@ pub(super) async fn definition(client: &Client, id: &PathId) -> Result<(), Failu
 pub(super) fn own_fields(app: &App) -> Value {
     let mut fields = app.to_json(true);
     fields.retain(|key, _| {
-        !matches!(&**key, "version" | "versionInfo" | "secretVersions" | "imageDigests")
+        !matches!(
+            &**key,
+            "version" | "versionInfo" | "secretVersions" | "imageDigests" | "defaulted"
+        )
     });
     fields.into()
 }

@@ -79,6 +79,7 @@ pub(crate) async fn status(global: &Global) -> Result<u8, Failure> {
         findings.extend(schedulers::service_secrets(global, &master).await);
     }
     findings.extend(schedulers::images(global, &frameworks).await);
+    findings.extend(schedulers::unkept_volumes(global, &definitions).await);
     findings.extend(schedulers::backups(global, &listed).await);
     findings.extend(service_backups::findings(&services.items, now_seconds()));
     findings.extend(backups::unmanaged_data(&definitions));

@@ -36,6 +36,7 @@ pub(crate) mod selector;
 mod streams;
 mod table;
 mod tasks;
+mod unkept_volumes;
 mod volumes;
 
 use std::collections::BTreeSet;
@@ -144,6 +145,7 @@ async fn answer(
             finish_audit(audit, built_images::keep(node, leader, call, &head.headers, body).await)
         }
         Handler::ImagesOnlyOn => built_images::only_on(leader, call).await,
+        Handler::UnkeptVolumes => unkept_volumes::audit(node, leader, call).await,
         Handler::Report => routes::report(node, leader, call, &head.headers, body).await,
         Handler::Network => network::status(leader, call).await,
         Handler::Journal => journal::list(leader, call).await,

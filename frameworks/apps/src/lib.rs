@@ -24,6 +24,7 @@ mod endpoints;
 mod error;
 mod flags;
 mod health;
+mod inspections;
 mod json;
 mod leader;
 mod listings;

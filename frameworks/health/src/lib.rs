@@ -29,6 +29,7 @@ pub mod service_scheduler;
 mod survey;
 mod tally;
 pub mod tunnel;
+pub mod unkept_volumes;
 mod volume_owner;
 pub mod volumes;
 

@@ -40,6 +40,7 @@ export type App = {
   secrets?: { [key in string]: Secret };
   secretVersions?: { [key in string]: number };
   imageDigests?: { [key in string]: string | null };
+  defaulted?: Defaulted;
   taskKillGracePeriodSeconds?: number;
   upgradeStrategy: UpgradeStrategy;
   user?: string;
@@ -104,6 +105,7 @@ export type AppStatus = {
 export type Apply = {
   definition: unknown;
   mode: ApplyMode;
+  defaults?: DefaultSet;
   force: boolean;
   dryRun: boolean;
   needsHostIp: boolean;
@@ -244,6 +246,14 @@ export type DeclaredImage = {
   paths: Array<string>;
   ports?: Array<number>;
   healthcheck?: DockerCheck;
+};
+
+export type DefaultSet = "marathon" | "mezzo" | "compose";
+
+export type Defaulted = {
+  gracePeriod?: boolean;
+  healthChecks?: boolean;
+  updateOrder?: boolean;
 };
 
 export type Delivery = {

@@ -16,7 +16,7 @@ use mezzo_apps_model::{
 };
 use mezzo_builds::BuiltImage;
 use mezzo_types::SecretName;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::selection::Renaming;
 use crate::app::client::{Client, RequestError};
@@ -240,11 +240,11 @@ impl Definitions {
 
 fn request(apps: impl IntoIterator<Item = App>) -> Apply {
     let apps = Vec::from_iter(apps);
-    let saved_images =
-        apps.iter().filter_map(|app| app.mezzo.image_volumes.as_ref()?.declared.clone());
+    let saved_images = apps.iter().filter_map(|app| app.declared_image().cloned());
 
     let definitions = apps.iter().map(|app| {
         let mut fields = show::own_fields(app);
+        fields["defaulted"] = json!(app.defaulted);
         // The scheduler derives these checks from `mezzo.healthcheck`, which they would replace.
         if app.mezzo.healthcheck.is_some() {
             fields["healthChecks"] = Value::Null;
@@ -358,8 +358,6 @@ fn missing_volume(
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     /// Gives an image to each app that has no container.

@@ -42,10 +42,6 @@ pub(in crate::app) struct BuildFlags {
 }
 
 impl BuildFlags {
-    pub(in crate::app) fn are_given(&self) -> bool {
-        self.build.is_some()
-    }
-
     /// Returns the build for the app whose id ends with `app_name`, if `--build` is given.
     pub(in crate::app) fn build(&self, app_name: &str) -> Option<Build> {
         Some(Build {

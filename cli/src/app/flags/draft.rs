@@ -1,8 +1,9 @@
 //! The definition that the flags fill in, and the stored app that they build on.
 
 use mezzo_apps_model::{
-    App, AppDefinition, ConfigFile, ContainerFields, DockerFields, Engine, Job, Limit, Network,
-    NetworkMode, Parameter, PortMapping, ProjectMount, Protocol, Route, Volume,
+    App, AppDefinition, ConfigFile, ContainerFields, DockerFields, Engine, ImageVolumes, Job,
+    Limit, Network, NetworkMode, Parameter, Patch, PortMapping, ProjectMount, Protocol, Route,
+    Volume,
 };
 use mezzo_types::is_cluster_network;
 use serde_json::Value;
@@ -66,15 +67,16 @@ impl Draft {
         }
     }
 
-    /// Adds a path to those of the image's `VOLUME`s that get no volume.
-    pub(super) fn add_temporary_path(&mut self, path: &str) {
+    /// Asks for a volume at each `VOLUME` of the image, except at the earlier and the new
+    /// `temporary` paths.
+    pub(super) fn keep_image_volumes(&mut self, temporary: &[String]) {
         let app = self.unless_unset("mezzo.imageVolumes");
         let stored = app.and_then(|app| app.mezzo.image_volumes.as_ref());
-        let earlier = stored.map(|settings| settings.temporary.clone()).unwrap_or_default();
+        let mut paths = stored.map(|settings| settings.temporary.clone()).unwrap_or_default();
+        paths.extend(temporary.iter().map(|path| path.trim_end_matches('/').to_owned()));
 
-        let settings = self.changes.mezzo.image_volumes.get_or_insert_default();
-        settings.temporary.extend(earlier);
-        settings.temporary.insert(path.to_owned());
+        self.changes.mezzo.image_volumes =
+            Patch::Set(ImageVolumes { temporary: paths, declared: None });
     }
 
     /// Removes the secret at `path`, and its mode. Returns false if no secret is mounted there.

@@ -2,7 +2,8 @@
 
 use clap::Parser as _;
 use mezzo_apps_model::api::ApplyMode;
-use mezzo_apps_model::{App, AppDefinition, Parser, Patch, Settings};
+use mezzo_apps_model::defaults::DefaultSet;
+use mezzo_apps_model::{App, AppDefinition, Parser, Settings};
 
 use super::{BackupFlags, Draft, NetworkFlags, ServiceFlags, SpecificFlags, TaskFlags};
 
@@ -24,11 +25,7 @@ pub(super) fn define(old: Option<App>, line: &str) -> Option<App> {
     let flags = Flags::parse_from(["app"].into_iter().chain(line.split(' ')));
     let (mut draft, mode) = match &old {
         Some(old) => (Draft::update(old.clone()), ApplyMode::Update),
-        None => {
-            let mut definition = AppDefinition::new("/a/b".parse().unwrap());
-            definition.port_definitions = Patch::Set(Vec::new());
-            (Draft::new(definition), ApplyMode::Create)
-        }
+        None => (Draft::new(AppDefinition::new("/a/b".parse().unwrap())), ApplyMode::Create),
     };
 
     flags.task.write(&mut draft).ok()?;
@@ -38,5 +35,7 @@ pub(super) fn define(old: Option<App>, line: &str) -> Option<App> {
     flags.backup.write(&mut draft).ok()?;
     flags.network.check_update(&draft).ok()?;
 
-    Parser::new(&Settings::default(), &old).apply(draft.into_json(), mode).ok()?.apps.pop()
+    let settings = Settings::default();
+    let parser = Parser::new(&settings, &old).with_defaults(DefaultSet::Mezzo);
+    parser.apply(draft.into_json(), mode).ok()?.apps.pop()
 }

@@ -10,10 +10,6 @@ use crate::arguments::values::positive_duration;
 use crate::output::failure::Failure;
 use crate::task::run::parse_published_port;
 
-/// Default memory of a gang's task for each of its GPUs. `torchrun` starts a process for each GPU,
-/// and the usual default of 128 MB is too small even for `torchrun` itself.
-const MEM_MB_PER_GPU: f64 = 4096.0;
-
 const OVERLAPS: &[(&str, Overlap)] = &[
     ("forbid", Overlap::Forbid),
     ("allow", Overlap::Allow),
@@ -79,7 +75,6 @@ impl SpecificFlags for JobFlags {
     fn write(&self, draft: &mut Draft) -> Result<(), Failure> {
         if self.gang.is_some() {
             network::prefer_cluster(draft);
-            size_memory_by_gpus(draft);
         } else {
             network::join_default(draft);
         }
@@ -146,14 +141,6 @@ impl JobFlags {
     }
 }
 
-fn size_memory_by_gpus(draft: &mut Draft) {
-    if draft.is_new()
-        && let Some(gpus @ 1..) = draft.changes.gpus
-    {
-        draft.changes.mem.get_or_insert(MEM_MB_PER_GPU * f64::from(gpus));
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use clap::Parser;
@@ -172,23 +159,6 @@ mod tests {
         let flags = CommandLine::parse_from(["job"].into_iter().chain(line.split(' ')));
         let stored = serde_json::from_value(json!({"mezzo": {"job": settings}})).unwrap();
         flags.job.write(&mut Draft::update(stored)).err().map(|failure| failure.without_hint())
-    }
-
-    #[test]
-    fn only_new_gang_with_gpus_and_without_memory_gets_memory_for_each_gpu() {
-        let flags = CommandLine::parse_from(["job", "--gang=4"]);
-        let memory = |mut draft: Draft, gpus, mem| {
-            draft.changes.gpus = gpus;
-            draft.changes.mem = mem;
-            assert!(flags.job.write(&mut draft).is_ok());
-            draft.changes.mem
-        };
-        let stored = serde_json::from_value(json!({"mezzo": {"job": {}}})).unwrap();
-
-        assert_eq!(memory(Draft::default(), Some(8), None), Some(32768.0));
-        assert_eq!(memory(Draft::default(), Some(8), Some(512.0)), Some(512.0));
-        assert_eq!(memory(Draft::default(), Some(0), None), None);
-        assert_eq!(memory(Draft::update(stored), Some(8), None), None);
     }
 
     #[test]

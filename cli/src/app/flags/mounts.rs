@@ -1,6 +1,6 @@
 //! The flags for the volumes of a project.
 
-use mezzo_apps_model::ProjectMount;
+use mezzo_apps_model::{Patch, ProjectMount};
 
 use super::Draft;
 use crate::arguments::values::positive_megabytes;
@@ -23,15 +23,23 @@ pub(super) struct MountFlags {
     mount_rm: Vec<String>,
 
     /// Give the image's VOLUME at this path no volume, so that its files end with each task; may be
-    /// repeated. The image's other VOLUMEs get volumes, as they do after `create --build`.
+    /// repeated. The image's other VOLUMEs get volumes.
     #[arg(long, value_name = "PATH")]
     temporary: Vec<String>,
+
+    /// Give each VOLUME of the image a volume, which ties each instance to its agent [default:
+    /// true]
+    #[arg(long, value_name = "BOOL", conflicts_with = "temporary")]
+    #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    keep_volumes: Option<bool>,
 }
 
 impl MountFlags {
     pub(super) fn write(&self, draft: &mut Draft) -> Result<(), Failure> {
-        for path in &self.temporary {
-            draft.add_temporary_path(path.trim_end_matches('/'));
+        if self.keep_volumes == Some(false) {
+            draft.changes.mezzo.image_volumes = Patch::Remove;
+        } else if self.keep_volumes.is_some() || !self.temporary.is_empty() {
+            draft.keep_image_volumes(&self.temporary);
         }
         if self.mount.is_empty() && self.mount_rm.is_empty() {
             return Ok(());

@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
+use mezzo_apps_model::defaults::{EXCLUSIVE_UPGRADE, HEALTH_CHECK};
 use mezzo_apps_model::{
     AppDefinition, GiveUp, HealthCheck, HealthCommand, HealthProtocol, Instances, OnFailure, Patch,
-    PortDefinition, PreStop, Promote, Protocol, RestartPolicy, Seconds, UpgradeFields, Volume,
-    VolumeMode, persistent_volume_name,
+    PortDefinition, PreStop, Promote, Protocol, RestartPolicy, Seconds, Volume, VolumeMode,
+    persistent_volume_name,
 };
 use mezzo_sdk::{CheckPort, Port};
 use mezzo_types::parse_seconds;
@@ -79,7 +80,8 @@ pub(crate) struct ServiceFlags {
     #[command(flatten)]
     health: HealthArguments,
 
-    /// Do not check the health. By default, the app's first port must accept TCP connections.
+    /// Do not check the health. By default, the image's HEALTHCHECK must pass. Without it, or with
+    /// a command, the app's first port must accept TCP connections.
     #[arg(long, conflicts_with = "health")]
     no_health_check: bool,
 }
@@ -109,7 +111,8 @@ struct UpdateFlags {
     #[arg(long, value_name = "SHARE", value_parser = parse_share)]
     min_capacity: Option<f64>,
 
-    /// Share of additional instances during an update, from 0 to 1 [default: 1]
+    /// Share of additional instances during an update, from 0 to 1. With 0, replicas that share a
+    /// volume stop first [default: 1]
     #[arg(long, value_name = "SHARE", value_parser = parse_share)]
     max_surge: Option<f64>,
 
@@ -171,7 +174,8 @@ impl ServiceFlags {
 
     fn write_health_check(&self, draft: &mut Draft, had_port: bool) {
         let is_listening = draft.first_protocol().is_some_and(|protocol| protocol != Protocol::Udp);
-        let needs_check = is_listening && !had_port && !draft.has_health_checks();
+        let gains_port = is_listening && !had_port && !draft.is_new();
+        let needs_check = gains_port && !draft.has_health_checks();
 
         if self.no_health_check {
             draft.changes.health_checks = Patch::Remove;
@@ -212,10 +216,7 @@ impl ServiceFlags {
         ports::publish(&self.publish, draft);
         // A new instance may have to wait for the host port of an old instance.
         if self.publish.iter().any(|port| port.host_port().is_some()) {
-            draft.changes.upgrade_strategy = UpgradeFields {
-                minimum_health_capacity: Some(0.5),
-                maximum_over_capacity: Some(0.0),
-            };
+            draft.changes.upgrade_strategy = EXCLUSIVE_UPGRADE;
         }
     }
 }
@@ -278,12 +279,18 @@ fn health_check(flags: &HealthArguments, by_default: bool) -> Option<HealthCheck
         port,
         port_index,
         command: flags.health_cmd.clone().map(|value| HealthCommand { value, shell: None }),
-        delay_seconds: flags.health_delay.map_or(1, whole_seconds),
-        interval_seconds: flags.health_interval.map_or(2, whole_seconds),
-        timeout_seconds: flags.health_timeout.map_or(20, whole_seconds),
-        grace_period_seconds: flags.health_start_period.map_or(60, whole_seconds),
-        max_consecutive_failures: flags.health_retries.unwrap_or(3),
-        ..HealthCheck::default()
+        delay_seconds: flags.health_delay.map_or(HEALTH_CHECK.delay_seconds, whole_seconds),
+        interval_seconds: flags
+            .health_interval
+            .map_or(HEALTH_CHECK.interval_seconds, whole_seconds),
+        timeout_seconds: flags.health_timeout.map_or(HEALTH_CHECK.timeout_seconds, whole_seconds),
+        grace_period_seconds: flags
+            .health_start_period
+            .map_or(HEALTH_CHECK.grace_period_seconds, whole_seconds),
+        max_consecutive_failures: flags
+            .health_retries
+            .unwrap_or(HEALTH_CHECK.max_consecutive_failures),
+        ..HEALTH_CHECK
     })
 }
 

@@ -2,9 +2,7 @@
 
 use std::time::Duration;
 
-use mezzo_apps_model::{
-    AppDefinition, Artifact, EnvValue, Limit, Patch, PathId, SecretRef, Volume,
-};
+use mezzo_apps_model::{AppDefinition, Artifact, EnvValue, Patch, PathId, SecretRef, Volume};
 
 use super::container::ContainerFlags;
 use super::files::FileFlags;
@@ -14,7 +12,7 @@ use crate::arguments::Global;
 use crate::arguments::secret_file::{SecretFile, parse_secret_variable};
 use crate::arguments::values::{positive_amount, positive_duration, positive_megabytes};
 use crate::output::failure::Failure;
-use crate::task::run::{DEFAULT_CPUS, parse_memory, parse_variable};
+use crate::task::run::{parse_memory, parse_variable};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct TaskFlags {
@@ -80,7 +78,7 @@ pub(crate) struct TaskFlags {
     #[arg(long, value_name = "FIELD:OPERATOR[:VALUE]")]
     constraint: Vec<String>,
 
-    /// Time between the stop signal and SIGKILL; the agent's default is 3s.
+    /// Time between the stop signal and SIGKILL [default: 10s; 30s with a writable volume]
     #[arg(long, value_name = "TIME", value_parser = positive_duration)]
     grace: Option<Duration>,
 
@@ -98,9 +96,8 @@ pub(crate) struct TaskFlags {
 }
 
 impl TaskFlags {
-    /// Begins a new definition. Marathon's defaults of a whole CPU and a port do not suit a quick
-    /// command.
-    pub(in crate::app) fn defaults(&self, id: &PathId, global: &Global) -> Result<Draft, Failure> {
+    /// Begins a new definition.
+    pub(in crate::app) fn begin(&self, id: &PathId, global: &Global) -> Result<Draft, Failure> {
         let has_image = self.container.image.is_some();
         if !has_image && self.command.is_empty() {
             return Err(Failure::new("nothing to run")
@@ -108,9 +105,6 @@ impl TaskFlags {
         }
 
         let mut definition = AppDefinition::new(id.clone());
-        definition.cpus = Some(DEFAULT_CPUS);
-        definition.resource_limits.cpus = Patch::Set(Limit::Unlimited);
-        definition.port_definitions = Patch::Set(Vec::new());
         if !has_image && self.user.is_none() {
             definition.user = Some(global.task_user()?);
         }
@@ -149,7 +143,7 @@ impl TaskFlags {
         }
 
         let changes = &mut draft.changes;
-        changes.cpus = self.cpus.or(changes.cpus);
+        changes.cpus = self.cpus;
         changes.mem = self.mem;
         changes.disk = self.disk;
         changes.gpus = self.gpus;

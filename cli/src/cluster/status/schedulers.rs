@@ -5,7 +5,7 @@ use mezzo_access::SchedulerKind;
 use mezzo_apps_model::api::{AppStatus, Defaults, Held, PREFIX, Volume};
 use mezzo_apps_model::masters_backup::{MastersBackup, PATH as MASTERS_BACKUP_PATH};
 use mezzo_apps_model::routing::RouterStatus;
-use mezzo_apps_model::{PathId, SAVE_ANONYMOUS_VOLUMES};
+use mezzo_apps_model::{App, PathId, SAVE_ANONYMOUS_VOLUMES};
 use mezzo_apps_notifications::api::TARGETS_PATH;
 use mezzo_health::secrets::MissingVersions;
 use mezzo_health::{Check, Finding, Level, Tally, backups, https, notifications, routers};
@@ -174,6 +174,21 @@ pub(super) async fn images(global: &Global, frameworks: &GetFrameworks) -> Vec<F
     let request = async { Ok(Client::new(global, kind, None).await?.image_report().await?) };
     let report = in_time("the app scheduler", request).await.unwrap_or_default();
     mezzo_health::images::findings(&report)
+}
+
+/// Names the apps that lose the files in a `VOLUME`. A scheduler of Mezzo 0.3 gives no finding, and
+/// the finding for apps reports a scheduler that does not answer.
+pub(super) async fn unkept_volumes(global: &Global, apps: &[&App]) -> Vec<Finding> {
+    if apps.iter().all(|app| app.image().is_none()) {
+        return Vec::new();
+    }
+
+    let request = async {
+        let client = Client::new(global, SchedulerKind::APPS, None).await?;
+        Ok(client.get(&format!("{PREFIX}/unkept-volumes")).await?)
+    };
+    let audit = in_time("the app scheduler", request).await.unwrap_or_default();
+    mezzo_health::unkept_volumes::findings(&audit)
 }
 
 /// Lists the Compose services whose tasks have outlasted the first file after an upgrade.

@@ -16,6 +16,7 @@ use std::fs;
 use std::path::Path;
 
 use mezzo_apps_model::api::ApplyMode;
+use mezzo_apps_model::defaults::DefaultSet;
 use mezzo_apps_model::{App, Detail, Launch, Parser, Route, Settings};
 use serde_json::json;
 
@@ -35,6 +36,7 @@ fn apps(translation: &Translation) -> Vec<App> {
     assert_eq!(translation.messages.errors, BTreeSet::new());
     let settings = Settings { default_role: "shop".to_owned(), ..Settings::default() };
     Parser::new(&settings, &None)
+        .with_defaults(DefaultSet::Compose)
         .apply(json!(translation.definitions), ApplyMode::Replace)
         .unwrap()
         .apps

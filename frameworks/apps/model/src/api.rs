@@ -21,6 +21,7 @@
 //! | `POST /restart` with [`Restart`] | [`Plan`] |
 //! | `GET /secrets?role=ROLE` | List of [`SecretUse`] |
 //! | `GET /defaults` | [`Defaults`] |
+//! | `GET /unkept-volumes` | [`VolumeAudit`](crate::VolumeAudit) |
 //! | `GET /volumes/GROUP` | List of [`Volume`] in a group, or of one app |
 //! | `DELETE /volumes/ID` | List of the kept [`Volume`]s that are now deleted |
 //! | `DELETE /project-volumes/GROUP` with a list of ids | 204; deletes these volumes with their data |
@@ -87,6 +88,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use crate::defaults::DefaultSet;
 use crate::project::{ReleaseId, Stay};
 use crate::{App, AppChange, DeclaredImage, PathId, Seconds, Timestamp};
 
@@ -103,6 +105,10 @@ pub struct Apply {
     #[cfg_attr(test, ts(type = "unknown"))]
     pub definition: Value,
     pub mode: ApplyMode,
+    /// The defaults of the fields that the definition omits. An update always has Mezzo's.
+    #[serde(skip_serializing_if = "DefaultSet::is_marathon")]
+    #[cfg_attr(test, ts(as = "Option<_>", optional))]
+    pub defaults: DefaultSet,
     /// True to cancel running deployments of the same apps.
     pub force: bool,
     /// True to return the plan without changing anything.

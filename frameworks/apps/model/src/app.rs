@@ -8,6 +8,7 @@ use mezzo_text::OutOfMemory;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use crate::defaults::Defaulted;
 use crate::{
     Artifact, COMPOSE_SERVICE_LABEL, Check, Container, EnvValue, ExecutorResources, Extensions,
     HealthCheck, ImageDigests, KillSelection, Limit, Network, PathId, PersistentVolume,
@@ -112,6 +113,11 @@ pub struct App {
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     #[cfg_attr(test, ts(as = "Option<_>", optional))]
     pub image_digests: ImageDigests,
+    /// The scheduler's record of the defaults in use. It is not below `mezzo`, where 0.3 would
+    /// refuse it.
+    #[serde(skip_serializing_if = "Defaulted::is_empty")]
+    #[cfg_attr(test, ts(as = "Option<_>", optional))]
+    pub defaulted: Defaulted,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub task_kill_grace_period_seconds: Option<u32>,
     pub upgrade_strategy: UpgradeStrategy,
@@ -175,6 +181,7 @@ impl Default for App {
             secrets: BTreeMap::new(),
             secret_versions: BTreeMap::new(),
             image_digests: ImageDigests::new(),
+            defaulted: Defaulted::default(),
             task_kill_grace_period_seconds: None,
             upgrade_strategy: UpgradeStrategy::default(),
             user: None,
@@ -200,13 +207,19 @@ impl App {
             fields.shift_remove("mezzo");
             fields.shift_remove("secretVersions");
             fields.shift_remove("imageDigests");
+            fields.shift_remove("defaulted");
         }
         fields
     }
 
     /// Returns whether the definitions are equal apart from their versions.
     pub fn same_definition(&self, other: &App) -> bool {
-        *self == App { version: self.version, version_info: self.version_info, ..other.clone() }
+        // A first record of defaults is no change, or each older app would change when reapplied.
+        let has_records = !self.defaulted.is_empty() && !other.defaulted.is_empty();
+        let defaulted = if has_records { other.defaulted } else { self.defaulted };
+
+        let App { version, version_info, .. } = *self;
+        *self == App { version, version_info, defaulted, ..other.clone() }
     }
 
     /// Returns whether the definition differs from `old` only by fewer instances.

@@ -73,7 +73,8 @@ impl AppChange {
 
         let mut fields = Vec::new();
         if let Some(old) = old {
-            let old = App { version: new.version, version_info: new.version_info, ..old.clone() };
+            let App { version, version_info, defaulted, .. } = *new;
+            let old = App { version, version_info, defaulted, ..old.clone() };
             compare(
                 "",
                 Side {

@@ -61,7 +61,7 @@ impl DockerCheck {
 
     /// Takes the missing fields from `image`, and then from Docker's defaults. Returns `None` if
     /// no command is to run.
-    fn complete(&self, image: &DockerCheck, only_reports: bool) -> Option<HealthCheck> {
+    pub(crate) fn complete(&self, image: &DockerCheck, only_reports: bool) -> Option<HealthCheck> {
         if self.disabled {
             return None;
         }
@@ -96,7 +96,7 @@ impl App {
     /// Replaces `healthChecks` if the definition has `mezzo.healthcheck`. A job gets no check.
     pub fn derive_health_check(&mut self) {
         let Some(own) = &self.mezzo.healthcheck else { return };
-        let declared = self.mezzo.image_volumes.as_ref().and_then(|image| image.declared.as_ref());
+        let declared = self.declared_image();
         let image = declared.and_then(|declared| declared.healthcheck.clone()).unwrap_or_default();
 
         self.health_checks = match self.mezzo.job {

@@ -6,7 +6,7 @@ use std::path::{Component, Path};
 use mezzo_proto::v1::master::ImageDetails;
 use serde::{Deserialize, Serialize};
 
-use crate::{App, DockerCheck, ProjectMount};
+use crate::{App, COMPOSE_SERVICE_LABEL, DockerCheck, PathId, ProjectMount};
 
 /// The directories that never get a volume. Images with systemd declare `/sys/fs/cgroup`.
 const KERNEL_DIRECTORIES: [&str; 3] = ["/dev", "/proc", "/sys"];
@@ -69,9 +69,51 @@ fn absolute(path: &str) -> String {
     format!("/{}", names.join("/"))
 }
 
+/// The apps whose images have `VOLUME`s that nothing keeps.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct VolumeAudit {
+    pub unkept: Vec<UnkeptVolumes>,
+    /// The apps whose images no agent could inspect.
+    pub unknown: Vec<PathId>,
+}
+
+/// The paths at which each task of an app loses its files.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct UnkeptVolumes {
+    pub app: PathId,
+    pub paths: Vec<String>,
+    /// False if the app cannot have volumes of its project, for example because it is autoscaled.
+    pub can_keep: bool,
+    pub is_compose_service: bool,
+}
+
+impl UnkeptVolumes {
+    /// Returns `None` if each `VOLUME` is temporary, or lies in a mount of the app.
+    pub fn of(app: &App, image: &DeclaredImage) -> Option<UnkeptVolumes> {
+        let mut repaired = app.clone();
+        repaired.mezzo.image_volumes.get_or_insert_default().declared = Some(image.clone());
+        let paths = repaired.unkept_paths();
+        if paths.is_empty() {
+            return None;
+        }
+
+        let is_compose_service = app.labels.contains_key(COMPOSE_SERVICE_LABEL);
+        repaired.mount_image_volumes(Some(app));
+        let can_keep = repaired.has_mounts() && repaired.validate().is_ok();
+        Some(UnkeptVolumes { app: app.id.clone(), paths, can_keep, is_compose_service })
+    }
+}
+
 impl App {
+    /// Returns the last answer about the app's image.
+    pub fn declared_image(&self) -> Option<&DeclaredImage> {
+        self.mezzo.image_volumes.as_ref()?.declared.as_ref()
+    }
+
     /// Returns the declared paths that are not temporary, and at which the app mounts nothing.
-    pub fn unmounted_image_volumes(&self) -> Vec<String> {
+    fn unmounted_image_volumes(&self) -> Vec<String> {
         let Some(ImageVolumes { temporary, declared: Some(declared) }) = &self.mezzo.image_volumes
         else {
             return Vec::new();
@@ -85,17 +127,42 @@ impl App {
         declared.paths.iter().filter(|path| !taken.contains(Path::new(path))).cloned().collect()
     }
 
+    /// Returns whether a writable mount contains `path`.
+    fn writes_above(&self, path: &str) -> bool {
+        let volumes = self.container_request().map(|request| request.volumes).unwrap_or_default();
+        volumes
+            .iter()
+            .any(|volume| !volume.read_only && Path::new(path).starts_with(&volume.target))
+    }
+
     /// Replaces the mounts for the image's `VOLUME`s. An app with an instance on every agent cannot
     /// have such mounts.
-    pub fn mount_image_volumes(&mut self) {
-        self.mezzo.volumes.retain(|mount| !mount.from_image);
+    ///
+    /// A new volume within the user's own mount would hide the data there. Only a Compose service
+    /// gets such a volume, as in Docker, and an app that has it already.
+    pub fn mount_image_volumes(&mut self, old: Option<&App>) {
+        let mut earlier = Vec::from_iter(self.mezzo.volumes.extract_if(.., |own| own.from_image));
+        earlier.extend(old.into_iter().flat_map(App::mounts).filter(|own| own.from_image).cloned());
         if self.mezzo.instances.is_some() {
             return;
         }
 
-        for path in self.unmounted_image_volumes() {
+        let mut paths = self.unmounted_image_volumes();
+        if !self.labels.contains_key(COMPOSE_SERVICE_LABEL) {
+            paths.retain(|path| {
+                earlier.iter().any(|mount| mount.path == *path) || !self.writes_above(path)
+            });
+        }
+        for path in paths {
             let mount = ProjectMount::anonymous(&self.id, &path);
             self.mezzo.volumes.push(ProjectMount { from_image: true, ..mount });
         }
+    }
+
+    /// Returns the `VOLUME`s of the [declared image](Self::declared_image) that nothing keeps.
+    pub fn unkept_paths(&self) -> Vec<String> {
+        let mut paths = self.unmounted_image_volumes();
+        paths.retain(|path| !self.writes_above(path));
+        paths
     }
 }

@@ -8,7 +8,7 @@
 //!            Invalid
 //! ```
 //!
-//! The [`Parser`] translates old notations, fills in defaults and validates, so an [`App`] has only
+//! The [`Parser`] translates old notations, fills in [`defaults`] and validates, so an [`App`] has
 //! one form. Rules that involve several apps, such as cycles of dependencies, belong to the
 //! scheduler's core. Features that Marathon lacks are in [`Extensions`], and the requests for them
 //! in [`api`]. A client builds its request as an [`AppDefinition`].
@@ -24,6 +24,7 @@ pub mod certificates;
 mod change;
 mod check;
 mod container;
+pub mod defaults;
 mod definition;
 mod demand;
 mod deployment;
@@ -95,7 +96,7 @@ pub use file::{ConfigFile, FileMode, FileModeError, FileOwner};
 pub use gang::{GANG_SIZE_MAX, Gang, GangLaunch};
 pub use haproxy::{IgnoredLabel, LabelRoutes};
 pub use host_name::is_host_name;
-pub use image_volumes::{DeclaredImage, ImageVolumes};
+pub use image_volumes::{DeclaredImage, ImageVolumes, UnkeptVolumes, VolumeAudit};
 pub use images::{ImageDigests, is_unbuilt_image, unbuilt_image};
 pub use instance_id::{InstanceId, InvalidInstanceId};
 pub use invalid::{Detail, Invalid};

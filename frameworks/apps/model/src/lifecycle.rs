@@ -59,20 +59,26 @@ impl App {
     /// start. Returns `None` if only the `upgradeStrategy` decides.
     pub fn stop_first_count(&self) -> Option<u32> {
         let serves_without_data = self.host_route().is_some() && !self.has_data();
-        if serves_without_data || !self.has_plain_updates() {
+        if serves_without_data || self.overlaps_replicas() || !self.has_plain_updates() {
             return None;
         }
         self.mezzo.stop_first.map(|count| if count == 0 { u32::MAX } else { count })
     }
 
     /// Returns whether an instance writes to volumes of its project, and must therefore end before
-    /// its replacement starts. `mezzo.overlapWriters` lifts that rule for a routed app, unless a
-    /// volume belongs to a single replica.
+    /// its replacement starts. `mezzo.overlapWriters` lifts that rule for an app with a route or
+    /// with replicas, unless a volume belongs to a single replica.
     pub fn writes_mounts_alone(&self) -> bool {
         let may_overlap = self.mezzo.overlap_writers
-            && self.host_route().is_some()
-            && self.mounts().iter().all(|mount| mount.read_only || !mount.per_replica);
-        self.writes_mounts() && !may_overlap
+            && (self.host_route().is_some() || self.instances > 1)
+            && self.writes_only_shared_mounts();
+        self.writes_mounts() && !may_overlap && !self.overlaps_replicas()
+    }
+
+    /// Returns whether the app writes to volumes of its project, and all replicas share them.
+    pub(crate) fn writes_only_shared_mounts(&self) -> bool {
+        self.writes_mounts()
+            && self.mounts().iter().all(|mount| mount.read_only || !mount.per_replica)
     }
 
     /// Returns the first route for a host name, as opposed to a TCP port.

@@ -20,6 +20,7 @@ use self::findings::Findings;
 pub use self::group::{Definitions, GroupDefinition, GroupUpdate};
 pub use self::ignored::{ignored_settings, similar_key};
 use self::old_notation::OldNotation;
+use crate::defaults::{DefaultSet, Omissions};
 use crate::free_text::check_nothing_hidden;
 use crate::{App, Invalid, PathId, Timestamp, apply_merge_patch};
 
@@ -87,6 +88,7 @@ pub struct Parser<'a> {
     stored: &'a dyn Stored,
     /// Values of `enforceRole` that the request itself sets.
     enforce_role: BTreeMap<PathId, bool>,
+    defaults: DefaultSet,
 }
 
 /// The relation between the fields of a request and the stored app.
@@ -110,7 +112,12 @@ struct Paths {
 impl<'a> Parser<'a> {
     /// Creates a parser for requests that build on `stored`.
     pub fn new(settings: &'a Settings, stored: &'a dyn Stored) -> Parser<'a> {
-        Parser { settings, stored, enforce_role: BTreeMap::new() }
+        Parser { settings, stored, enforce_role: BTreeMap::new(), defaults: DefaultSet::Marathon }
+    }
+
+    /// Returns a parser that fills in these defaults instead of Marathon's.
+    pub fn with_defaults(&self, defaults: DefaultSet) -> Parser<'a> {
+        Parser { defaults, ..self.clone() }
     }
 
     /// Reads a whole app. `id`, from the URL, overrides the id in the body. An existing app keeps
@@ -163,6 +170,7 @@ impl<'a> Parser<'a> {
         let mut keys = body.as_object().into_iter().flat_map(serde_json::Map::keys);
         let only_scales = sets_instances && keys.all(|key| key == "id" || key == "instances");
 
+        let omissions = Omissions::of(&body, self.defaults, !matches!(merge, Merge::Nothing));
         let mut body = merged(old, body, merge)?;
         body["id"] = id.as_ref().map_or("/", PathId::as_str).into();
         let dependencies = findings.read::<Paths>(&mut body)?.dependencies.unwrap_or_default();
@@ -174,6 +182,7 @@ impl<'a> Parser<'a> {
         findings.take(json::reject_arrays_for_objects(&body, &app.to_json(true).into()));
         let old_notation: OldNotation = findings.read(&mut body)?;
         findings.take(old_notation.translate(&mut app));
+        omissions.fill_in(&mut app, &body, old);
         defaults::fill_in(&mut app, &body, old, self.settings);
 
         if let Some(count) = self.stored.autoscaled_count(&app.id)
@@ -204,6 +213,8 @@ impl<'a> Parser<'a> {
                 app.role = role;
             }
         }
+
+        omissions.record(&mut app, old);
 
         // Such a job stops other apps, which needs further permissions.
         if app.transfer().is_some() {

@@ -6,6 +6,7 @@
 
 use sha2::{Digest, Sha256};
 
+use crate::defaults::Defaulted;
 use crate::{
     App, COMPOSE_SERVICE_LABEL, Extensions, PodContainer, PreStop, VolumeAccess, VolumeMode,
 };
@@ -73,6 +74,7 @@ impl App {
             unreachable_strategy: settings.unreachable_strategy,
             residency: settings.residency,
             dependencies: settings.dependencies.clone(),
+            defaulted: settings.defaulted,
 
             mezzo: join_extensions(&release.mezzo, &settings.mezzo),
         }
@@ -99,7 +101,14 @@ impl App {
         } else if earlier.mounts().iter().any(|mount| mount.from_image) {
             // Without the setting, the next change would drop these mounts.
             joined.mezzo.image_volumes.clone_from(&earlier.mezzo.image_volumes);
+        } else if self.mounts().iter().any(|mount| mount.from_image)
+            && !self.labels.contains_key(COMPOSE_SERVICE_LABEL)
+        {
+            // The setting would promise volumes that the earlier release lacks.
+            joined.mezzo.image_volumes = None;
         }
+        joined.defaulted =
+            Defaulted { update_order: self.defaulted.update_order, ..earlier.defaulted };
 
         let has_known_ports =
             self.labels.contains_key(COMPOSE_SERVICE_LABEL) && !self.uses_host_network();

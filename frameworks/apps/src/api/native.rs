@@ -21,6 +21,7 @@ pub(super) fn apply(state: &mut State, call: &mut Call) -> Reply {
     let Apply {
         definition,
         mode,
+        defaults,
         force,
         dry_run,
         remove,
@@ -52,7 +53,9 @@ pub(super) fn apply(state: &mut State, call: &mut Call) -> Reply {
         check_mode(state, call, &id, mode)?;
     }
 
-    let mut definitions = changes::parse(state, call, |parser| parser.apply(definition, mode))?;
+    let mut definitions = changes::parse(state, call, |parser| {
+        parser.with_defaults(defaults).apply(definition, mode)
+    })?;
     definitions.removed = remove;
     let ids = Vec::from_iter(definitions.apps.iter().map(|app| app.id.clone()));
     for id in &ids {
@@ -166,8 +169,7 @@ fn deploy(
 }
 
 fn image_ports(app: &App) -> Option<(PathId, Vec<u16>)> {
-    let declared = app.mezzo.image_volumes.as_ref()?.declared.as_ref()?;
-    Some((app.id.clone(), declared.ports.clone()))
+    Some((app.id.clone(), app.declared_image()?.ports.clone()))
 }
 
 fn check_mode(state: &State, call: &Call, id: &PathId, mode: ApplyMode) -> Result<(), ApiError> {

@@ -44,6 +44,8 @@ pub(super) enum Handler {
     KeepImage,
     /// Also asks the master.
     ImagesOnlyOn,
+    /// Also has agents inspect images.
+    UnkeptVolumes,
 }
 
 /// The first match counts. `APP` stands for at least one segment, `GROUP` for any number, and
@@ -114,6 +116,7 @@ const ENDPOINTS: &[(&str, &str, Handler)] = &[
     ("POST", "/mezzo/v1/restart", Write(native::restart)),
     ("GET", "/mezzo/v1/secrets", Read(secrets::uses)),
     ("GET", "/mezzo/v1/defaults", Read(native::defaults)),
+    ("GET", "/mezzo/v1/unkept-volumes", Handler::UnkeptVolumes),
     ("GET", "/mezzo/v1/volumes/GROUP", Read(volumes::list)),
     ("POST", "/mezzo/v1/volumes/APP", Write(volumes::keep_persistent)),
     ("DELETE", "/mezzo/v1/volumes/APP", Write(volumes::delete_kept)),

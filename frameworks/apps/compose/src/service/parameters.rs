@@ -1,6 +1,6 @@
 //! The keys that become Docker parameters, which are the long options of `docker run`.
 
-use mezzo_apps_model::{App, Container, Docker, Parameter};
+use mezzo_apps_model::{App, Container, Docker, Parameter, defaults};
 use mezzo_types::{ContainerRequest, is_container_sysctl};
 
 use super::{Service, push_unique};
@@ -96,8 +96,8 @@ pub(super) fn write(service: &mut Service<'_>) {
 
     warn_of_host_capabilities(node);
 
-    // As in Docker, the command is PID 1 by default. Images with s6-overlay depend on that.
-    service.parameter("init", node.get("init").is_true().to_string(), node);
+    let has_init = node.get("init").boolean().unwrap_or(defaults::COMPOSE_INIT);
+    service.parameter("init", has_init.to_string(), node);
     if let Some(bytes) = node.get("shm_size").bytes() {
         service.parameter("shm-size", bytes.to_string(), &node.get("shm_size"));
     }

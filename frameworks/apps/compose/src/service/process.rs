@@ -1,15 +1,12 @@
 //! The image, the command, the variables and the labels.
 
-use mezzo_apps_model::{COMPOSE_SERVICE_LABEL, EnvValue, Labels};
+use mezzo_apps_model::{COMPOSE_SERVICE_LABEL, EnvValue, Labels, defaults};
 use mezzo_types::ADDRESS_VARIABLES_SWITCH;
 
 use super::Service;
 use crate::env_file::{self, Format};
 use crate::node::Node;
 use crate::variables::Variables;
-
-/// Docker's default time between the stop signal and SIGKILL.
-const GRACE_SECONDS: u32 = 10;
 
 pub(super) fn write(service: &mut Service<'_>) {
     let node = service.node;
@@ -32,8 +29,7 @@ pub(super) fn write(service: &mut Service<'_>) {
     }
     service.definition.args = Some(arguments);
 
-    let grace_seconds = node.get("stop_grace_period").seconds().unwrap_or(GRACE_SECONDS);
-    service.definition.task_kill_grace_period_seconds = Some(grace_seconds);
+    service.definition.task_kill_grace_period_seconds = node.get("stop_grace_period").seconds();
 
     environment(service);
     labels(service);
@@ -102,7 +98,8 @@ fn environment(service: &mut Service<'_>) {
         };
     }
 
-    variables.entry(ADDRESS_VARIABLES_SWITCH.to_owned()).or_insert(false.to_string());
+    let switch = variables.entry(ADDRESS_VARIABLES_SWITCH.to_owned());
+    switch.or_insert(defaults::COMPOSE_ADDRESS_VARIABLES.to_string());
     service.definition.env =
         variables.into_iter().map(|(name, value)| (name, EnvValue::Text(value))).collect();
 }

@@ -1,14 +1,10 @@
 //! CPUs, memory and GPUs.
 
+use mezzo_apps_model::defaults::{COMPOSE_CPUS, MEM_MB};
 use mezzo_apps_model::{Limit, Patch};
 
 use super::Service;
 use crate::node::Node;
-
-/// The reservations of a service that sets none. Docker reserves nothing, so they are small enough
-/// for a large project to fit on a laptop.
-const DEFAULT_CPUS: f64 = 0.05;
-const DEFAULT_MEMORY_MB: u64 = 128;
 
 pub(super) fn write(service: &mut Service<'_>) {
     let node = service.node;
@@ -37,7 +33,7 @@ fn cpus(service: &mut Service<'_>, reservation: &Node<'_>, limit: &Node<'_>) {
         node.parse("a number such as 0.5", parse).filter(|cpus| *cpus > 0.0)
     };
     let limit = amount(limit);
-    let reserved = amount(reservation).unwrap_or(DEFAULT_CPUS.min(limit.unwrap_or(f64::MAX)));
+    let reserved = amount(reservation).unwrap_or(COMPOSE_CPUS.min(limit.unwrap_or(f64::MAX)));
 
     service.definition.cpus = Some(reserved);
     service.definition.resource_limits.cpus =
@@ -46,7 +42,7 @@ fn cpus(service: &mut Service<'_>, reservation: &Node<'_>, limit: &Node<'_>) {
 
 fn memory(service: &mut Service<'_>, reservation: &Node<'_>, limit: &Node<'_>) {
     let limit = limit.megabytes();
-    let default = limit.map_or(DEFAULT_MEMORY_MB, |max| kept_reservation_mb(service).min(max));
+    let default = limit.map_or(MEM_MB, |max| kept_reservation_mb(service).min(max));
     let reserved = reservation.megabytes().unwrap_or(default);
 
     service.definition.mem = Some(reserved as f64);
@@ -62,7 +58,7 @@ fn memory(service: &mut Service<'_>, reservation: &Node<'_>, limit: &Node<'_>) {
 /// service must not lose that protection without a word, also if its limit changes.
 fn kept_reservation_mb(service: &Service<'_>) -> u64 {
     let stored = service.project.deployed.app(&service.definition.id);
-    stored.map_or(0, |app| app.mem as u64).max(DEFAULT_MEMORY_MB)
+    stored.map_or(0, |app| app.mem as u64).max(MEM_MB)
 }
 
 fn gpu_count(device: &Node<'_>) -> Option<u32> {

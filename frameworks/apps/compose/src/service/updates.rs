@@ -1,6 +1,6 @@
 //! The order of updates, and Swarm's `deploy.update_config`.
 
-use mezzo_apps_model::{OnFailure, ProjectMount, Seconds, UpgradeFields};
+use mezzo_apps_model::{OnFailure, ProjectMount, Seconds, UpgradeFields, defaults};
 
 use super::{Service, routes};
 
@@ -28,8 +28,11 @@ pub(super) fn write(service: &mut Service<'_>) {
     if order == Some("start-first") {
         match obstacle_to_overlap(service) {
             Some(reason) => config.ignore(&["order"], reason),
-            None => service.definition.mezzo.overlap_writers = true,
+            None => service.definition.mezzo.overlap_writers = Some(true),
         }
+    } else if !service.extension("stopFirst").is_null() {
+        // The user's choice also holds for replicas that share a volume.
+        service.definition.mezzo.overlap_writers = Some(false);
     }
 
     // The scheduler makes an exception for routes, which can change without a release.
@@ -53,7 +56,8 @@ pub(super) fn write(service: &mut Service<'_>) {
         (false, Some(1)) => (1.0, TINY_SHARE),
         (false, Some(count)) => (1.0, share(count)),
         (true, None) if replicas > 1.0 || (order.is_none() && only_holds_host_port(service)) => {
-            (0.5, 0.0)
+            service.definition.upgrade_strategy = defaults::EXCLUSIVE_UPGRADE;
+            return;
         }
         (true, count) => (1.0 - share(count.unwrap_or(1)), 0.0),
     };
@@ -71,8 +75,8 @@ fn obstacle_to_overlap(service: &Service<'_>) -> Option<&'static str> {
     let declared = routes::declared(service.node);
     let mut routes = service.definition.mezzo.routes.iter().chain(&declared);
     let has_host = routes.any(|route| route.port.is_none());
-    let is_writer = written_mounts(service).next().is_some();
-    (is_writer && !has_host).then_some("the service writes to a volume, and has no HTTP route")
+    let is_sole_writer = written_mounts(service).next().is_some() && service.replicas() <= 1;
+    (is_sole_writer && !has_host).then_some("the service writes to a volume, and has no HTTP route")
 }
 
 fn written_mounts<'a>(service: &'a Service<'_>) -> impl Iterator<Item = &'a ProjectMount> {

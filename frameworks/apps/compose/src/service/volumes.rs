@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use mezzo_apps_model::{
-    ExternalVolume, ImageVolumes, PathId, ProjectMount, UnreachableStrategy, Volume, VolumeMode,
+    ExternalVolume, ImageVolumes, Patch, PathId, ProjectMount, UnreachableStrategy, Volume,
+    VolumeMode,
 };
 use serde_json::Value;
 
@@ -54,7 +55,7 @@ pub(super) fn write(service: &mut Service<'_>) {
     }
 
     service.definition.mezzo.image_volumes =
-        Some(ImageVolumes { temporary, ..ImageVolumes::default() });
+        Patch::Set(ImageVolumes { temporary, ..ImageVolumes::default() });
 }
 
 /// Most services use the socket only for optional features. A proxy finds its routes through it.

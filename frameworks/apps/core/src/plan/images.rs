@@ -169,7 +169,8 @@ impl<'a> ImageChoice<'a> {
         let Some(mut settings) = app.mezzo.image_volumes.clone() else { return Ok(()) };
         let Some(name) = app.image().map(|name| app.pinned_image(name)) else { return Ok(()) };
         let is_file = self.request.source == Source::File;
-        let is_unchanged = workload.map(Workload::app).is_some_and(|old| {
+        let old = workload.map(|workload| &**workload.app());
+        let is_unchanged = old.is_some_and(|old| {
             app.same_release(old) && app.mezzo.image_volumes == old.mezzo.image_volumes
         });
         // Scaling and restarts must not depend on a registry.
@@ -191,15 +192,9 @@ impl<'a> ImageChoice<'a> {
             app.mezzo.image_volumes = Some(settings);
         }
         app.derive_health_check();
-        app.mount_image_volumes();
-
-        let unmounted = app.unmounted_image_volumes().join(", ");
-        if !unmounted.is_empty() {
-            self.warnings.push(format!(
-                "{} runs on every agent, so each task loses its files in {unmounted}; mount a path of the agents there, or list the path in x-mezzo.temporary",
-                app.id
-            ));
-        }
+        app.mount_image_volumes(old);
+        app.follow_defaults(old);
+        self.check_unkept_paths(app, old)?;
 
         let added = app.mounts().iter().filter(|mount| mount.from_image);
         let paths = Vec::from_iter(added.map(|mount| mount.path.as_str())).join(", ");
@@ -214,6 +209,26 @@ impl<'a> ImageChoice<'a> {
         {
             return Err(MountError::ImageVolume { app: app.id.clone(), paths, cause }.into());
         }
+        Ok(())
+    }
+
+    /// Refuses a new `VOLUME` of an app that runs on every agent, and thus cannot keep it. An app
+    /// that has lost those files before, also in a backup, only gets a warning.
+    fn check_unkept_paths(&mut self, app: &App, old: Option<&App>) -> Result<(), MountError> {
+        let paths = app.unkept_paths();
+        if paths.is_empty() {
+            return Ok(());
+        }
+
+        let is_known = |old: &App| {
+            let earlier = old.unkept_paths();
+            old.declared_image().is_none() || paths.iter().all(|path| earlier.contains(path))
+        };
+        let error = MountError::EveryAgent { app: app.id.clone(), paths: paths.join(", ") };
+        if !old.is_some_and(is_known) && self.request.saved_images.is_none() {
+            return Err(error);
+        }
+        self.warnings.push(error.to_string());
         Ok(())
     }
 

@@ -73,6 +73,12 @@ pub(crate) enum MountError {
          lost, pass --temporary PATH, or list the path in a Compose file's x-mezzo.temporary"
     )]
     ImageVolume { app: PathId, paths: String, cause: Invalid },
+    #[error(
+        "{app} runs on every agent, so each task loses its files in {paths}; mount a path of the \
+         agents there, pass --temporary PATH, or list the path in a Compose file's \
+         x-mezzo.temporary"
+    )]
+    EveryAgent { app: PathId, paths: String },
 }
 
 impl From<MountError> for crate::Error {

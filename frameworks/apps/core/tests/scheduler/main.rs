@@ -15,6 +15,7 @@ mod data_ledger;
 mod data_owner;
 mod data_restores;
 mod data_simulation;
+mod defaults;
 mod definitions;
 mod demands;
 mod deployments;

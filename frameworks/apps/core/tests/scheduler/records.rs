@@ -21,7 +21,7 @@ use crate::projects;
 use crate::steps::{Fault, Work};
 use crate::world::{Records, World, app, id, job, resident};
 
-const SAMPLES: [&str; 19] = [
+const SAMPLES: [&str; 20] = [
     include_str!("records/1.tsv"),
     include_str!("records/2.tsv"),
     include_str!("records/3.tsv"),
@@ -41,6 +41,7 @@ const SAMPLES: [&str; 19] = [
     include_str!("records/17.tsv"),
     include_str!("records/18.tsv"),
     include_str!("records/19.tsv"),
+    include_str!("records/20.tsv"),
 ];
 /// Fields that are still read, but no longer written.
 const FORMER_FIELDS: [&str; 2] = ["step", "workload/hold/Paused"];
@@ -129,6 +130,7 @@ fn scenario() -> Records {
         .chain(records_of_project())
         .chain(crate::built_images::records())
         .chain(crate::carry_over::records())
+        .chain(crate::defaults::records())
         .chain(crate::gangs::records())
         .chain(crate::gang_reservations::records())
         .chain(crate::lifecycle::records())

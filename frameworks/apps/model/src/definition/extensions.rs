@@ -39,7 +39,7 @@ pub struct ExtensionFields {
     #[serde(skip_serializing_if = "is_default")]
     pub volumes: Option<Vec<ProjectMount>>,
     #[serde(skip_serializing_if = "is_default")]
-    pub image_volumes: Option<ImageVolumes>,
+    pub image_volumes: Patch<ImageVolumes>,
     #[serde(skip_serializing_if = "is_default")]
     pub backup: Patch<BackupFields>,
     /// `None` removes the stored mode of a path.
@@ -58,7 +58,7 @@ pub struct ExtensionFields {
     #[serde(skip_serializing_if = "is_default")]
     pub stop_first: Option<u32>,
     #[serde(skip_serializing_if = "is_default")]
-    pub overlap_writers: bool,
+    pub overlap_writers: Option<bool>,
     #[serde(skip_serializing_if = "is_default")]
     pub await_only_start: BTreeSet<PathId>,
     #[serde(skip_serializing_if = "is_default")]

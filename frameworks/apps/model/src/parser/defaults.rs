@@ -87,7 +87,10 @@ fn docker_check(app: &mut App, request: &Value, old: Option<&App>) {
 /// Takes the parts that only the scheduler sets from `old`, so that repeating a request changes
 /// nothing.
 fn image_volumes(app: &mut App, old: Option<&App>) {
-    app.mezzo.volumes.retain(|mount| !mount.from_image);
+    // A definition from a backup shows which paths had volumes of their own.
+    let is_restored = old.is_none() && app.image().is_some() && app.mezzo.image_volumes.is_some();
+    app.mezzo.volumes.retain(|mount| !mount.from_image || is_restored);
+
     let Some(settings) = &mut app.mezzo.image_volumes else { return };
     settings.declared = old.and_then(|old| old.mezzo.image_volumes.as_ref()?.declared.clone());
     let Some(old) = old else { return };

@@ -11,6 +11,7 @@ use super::{
     resolve_dependencies,
 };
 use crate::api::ApplyMode;
+use crate::defaults::DefaultSet;
 use crate::{App, Invalid, PathId, Timestamp};
 
 /// Maximum number of apps and groups in a request. An app takes a hundred times the memory of its
@@ -85,6 +86,12 @@ impl Parser<'_> {
     pub fn apply(&self, definition: Value, mode: ApplyMode) -> Result<Definitions, Invalid> {
         let merge = if mode == ApplyMode::Update { Merge::Patch } else { Merge::Nothing };
         let mut collector = Collector::new(self, merge);
+        // Marathon has no merge patches. The mode implies the defaults, so that a client need not
+        // name them to a scheduler of Mezzo 0.3.
+        if mode == ApplyMode::Update {
+            collector.parser.defaults = DefaultSet::Mezzo;
+        }
+
         match definition {
             Value::Array(_) => {
                 each("/", definition, |item| collector.app_or_group(item)).into_result()?;

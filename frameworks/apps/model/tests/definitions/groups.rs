@@ -56,7 +56,7 @@ fn apply_patches_and_enables_rollback_for_changed_apps() {
         let patch = json!({ "id": "/shop/app", "env": env });
         Parser::new(&settings(), &old).apply(patch, ApplyMode::Update).unwrap().apps.remove(0)
     };
-    assert_eq!(Some(patched(json!({}))), old);
+    assert!(patched(json!({})).same_definition(old.as_ref().unwrap()));
     let changed = patched(json!({ "A": null, "C": "c" }));
     assert_eq!(json!(changed.env), json!({ "B": "b", "C": "c" }));
     assert_eq!(changed.mezzo.on_failure, Some(OnFailure::Rollback));

@@ -91,7 +91,7 @@ fn image_gets_volumes_where_nothing_else_is_mounted() {
     let details = ImageDetails { volumes: declared.map(String::from).into(), ..Default::default() };
     app.mezzo.image_volumes.as_mut().unwrap().declared =
         Some(DeclaredImage::new("db".into(), &details));
-    app.mount_image_volumes();
+    app.mount_image_volumes(None);
 
     let names =
         |app: &App, index| Vec::from_iter(app.volume_keys(index).iter().map(ToString::to_string));
@@ -123,7 +123,7 @@ fn rollback_to_volumes_of_the_image_restores_their_setting() {
     let details = ImageDetails { volumes: ["/log".to_owned()].into(), ..Default::default() };
     earlier.mezzo.image_volumes.as_mut().unwrap().declared =
         Some(DeclaredImage::new("db".into(), &details));
-    earlier.mount_image_volumes();
+    earlier.mount_image_volumes(None);
 
     let later = mounting(json!({}), json!({})).unwrap();
 
