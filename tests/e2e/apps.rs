@@ -5,6 +5,7 @@ mod autoscaling;
 mod cli;
 mod clients;
 mod dashboard;
+mod defaults;
 pub mod dev;
 mod dev_access;
 mod events;

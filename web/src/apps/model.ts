@@ -29,7 +29,7 @@ export function amountOf(app: App, resource: "cpus" | "mem"): number {
 
 /** Returns the fields that a user chooses. */
 export function definitionOf(app: App) {
-  const { version, versionInfo, secretVersions, imageDigests, ...definition } = app;
+  const { version, versionInfo, secretVersions, imageDigests, defaulted, ...definition } = app;
   return definition;
 }
 

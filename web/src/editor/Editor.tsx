@@ -15,19 +15,10 @@ import { DefinitionForm } from "./DefinitionForm";
 import { print } from "./document";
 import { JsonEditor } from "./JsonEditor";
 import { Plan } from "./Plan";
+import { TEMPLATES } from "./sections";
 import { useDraft } from "./useDraft";
 import { useDryRun } from "./useDryRun";
 import "./editor.css";
-
-const TEMPLATES = {
-  app: { id: "", instances: 1, cpus: 0.1, mem: 128 },
-  job: {
-    id: "",
-    cpus: 0.1,
-    mem: 128,
-    mezzo: { job: { completions: 1, parallelism: 1, retries: 0 } },
-  },
-};
 
 /** Edits the app of `status`, or a new app or job. */
 export default function Editor({ kind, status }: { kind: Kind; status?: AppStatus }) {
@@ -43,6 +34,7 @@ export default function Editor({ kind, status }: { kind: Kind; status?: AppStatu
     const { changes } = await apply({
       definition: withDefaults(JSON.parse(draft.text), defaults),
       mode,
+      defaults: "mezzo",
       force: form.has("force"),
     });
     const [first, second] = changes;
@@ -74,7 +66,7 @@ export default function Editor({ kind, status }: { kind: Kind; status?: AppStatu
     <Page
       title={app ? `Edit ${lastSegment(app.id)}` : `New ${kind}`}
       crumbs={[...crumbsOf(app?.id ?? "", kind), ...appCrumbs]}
-      command={`mezzo ${kind} apply -f ${kind}.json`}
+      command={app ? `mezzo ${kind} update ${app.id}` : `mezzo ${kind} create NAME`}
       status={draft.isEdited && <span className="tag">Draft saved in this browser</span>}
       actions={actions}
     >

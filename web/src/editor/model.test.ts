@@ -1,6 +1,8 @@
 import { expect, test } from "vitest";
 import * as bind from "./bindings";
 import { lineNumber, locate, parse, print } from "./document";
+import newApp from "./newApp.json";
+import { NAME, TEMPLATES } from "./sections";
 
 test("an input changes only its own field", () => {
   const app = { id: "/web", container: { docker: { image: "a", privileged: true } }, future: [1] };
@@ -40,6 +42,19 @@ test("an image joins the cluster network, where only a route publishes its port"
   expect(app).not.toHaveProperty(hostPort);
   expect(bind.routes.write(app, "web.localhost")).toHaveProperty(hostPort, 0);
   expect(bind.network.read(bind.withDefaultNetwork(bind.network.write(app, "host")))).toBe("host");
+});
+
+// An end-to-end test compares the app from this file with the apps from flags and from Compose.
+test("the form sends only its user's input", () => {
+  const named = NAME.binding.write(TEMPLATES.app, "/shop/form");
+  const joined = bind.withDefaultNetwork(bind.image.write(named, "IMAGE"));
+  expect(bind.routes.write(bind.containerPort.write(joined, "80"), "form.test")).toEqual(newApp);
+});
+
+test("a health check path replaces the default check, and its removal leaves no empty list", () => {
+  const checked = bind.healthPath.write({ healthChecks: [{ protocol: "MESOS_TCP" }] }, "/up");
+  expect(checked).toEqual({ healthChecks: [{ protocol: "MESOS_HTTP", path: "/up" }] });
+  expect(bind.healthPath.write(checked, "")).toEqual({});
 });
 
 test("the environment keeps values that the form cannot show", () => {

@@ -59,8 +59,8 @@ const PROGRAM: Input[] = [
 ];
 
 const RESOURCES: Input[] = [
-  { label: "CPUs", binding: bind.number("cpus"), isHidden: isPod },
-  { label: "Memory (MiB)", binding: bind.number("mem"), isHidden: isPod },
+  { label: "CPUs", binding: bind.number("cpus"), hint: "Optional", isHidden: isPod },
+  { label: "Memory (MiB)", binding: bind.number("mem"), hint: "Optional", isHidden: isPod },
 ];
 
 const NETWORK: Input = {
@@ -74,6 +74,9 @@ const PERMISSIONS: Input[] = [
   { label: "Role", binding: bind.text("role"), hint: "Your role or the scheduler's by default" },
 ];
 
+/** The empty form. The scheduler fills in the defaults. */
+export const TEMPLATES = { app: { id: "" }, job: { id: "", mezzo: { job: {} } } };
+
 /** Inputs by the title of their section. */
 export const SECTIONS: Record<Kind, Record<string, Input[]>> = {
   app: {
@@ -84,7 +87,7 @@ export const SECTIONS: Record<Kind, Record<string, Input[]>> = {
       {
         label: "Container port",
         binding: bind.containerPort,
-        hint: "Or listen on $PORT0",
+        hint: "Or add a route, and listen on $PORT0",
         isHidden: isPod,
       },
       { label: "Routes", binding: bind.routes, hint: "Such as web.localhost or https://HOST/PATH" },

@@ -52,6 +52,7 @@ async function dryRun(text: string, mode: Apply["mode"], defaults?: AppDefaults)
     const { changes } = await apply({
       definition: withDefaults(definition, defaults),
       mode,
+      defaults: "mezzo",
       dryRun: true,
     });
     return { text, problems: [], changes };

@@ -4,6 +4,7 @@
 mod builds;
 mod container;
 mod copies;
+mod defaults;
 mod lifecycle;
 mod messages;
 mod names;
