@@ -20,7 +20,7 @@ use crate::dial::dial;
 use crate::error::ProxyError;
 use crate::health::Rank;
 use crate::hold::hold;
-use crate::limits::{ATTEMPTS_MAX, PROBE_INTERVAL, RESPONSE_PATIENCE};
+use crate::limits::{ATTEMPTS_MAX, DELIVERIES_MAX, PROBE_INTERVAL, RESPONSE_PATIENCE};
 use crate::link::Link;
 use crate::socket::Socket;
 use crate::table::Entry;
@@ -37,7 +37,9 @@ pub(crate) struct Attempts<'a> {
     /// Empty if the request has no body, or if an attempt has taken the body.
     body: Upload,
     is_repeatable: bool,
-    remaining: usize,
+    attempts: usize,
+    /// Number of the attempts that may have reached a backend.
+    deliveries: usize,
     /// The backends of the stalled attempts.
     silent: HashSet<Authority>,
 }
@@ -66,7 +68,8 @@ impl<'a> Attempts<'a> {
             head,
             body,
             is_repeatable,
-            remaining: ATTEMPTS_MAX,
+            attempts: 0,
+            deliveries: 0,
             silent: HashSet::new(),
         }
     }
@@ -85,7 +88,7 @@ impl<'a> Attempts<'a> {
         &mut self,
         mut stalled: FuturesUnordered<Exchange>,
     ) -> Result<Answer, ProxyError> {
-        while self.remaining > 0 {
+        while self.may_repeat() {
             let outcome = tokio::select! {
                 Some(answer) = first_answer(&mut stalled) => return Ok(answer),
                 outcome = self.attempt() => outcome,
@@ -109,6 +112,12 @@ impl<'a> Attempts<'a> {
         first_answer(&mut stalled).await.ok_or(ProxyError::Backend)
     }
 
+    fn may_repeat(&self) -> bool {
+        // A backend may have acted on a request that it has not answered.
+        let deliveries_max = if self.is_repeatable { DELIVERIES_MAX } else { 1 };
+        self.deliveries < deliveries_max && self.attempts < ATTEMPTS_MAX
+    }
+
     /// Sends the request once. Fails if no backend accepts a connection, or if the client has given
     /// up.
     async fn attempt(&mut self) -> Result<Outcome, ProxyError> {
@@ -123,7 +132,8 @@ impl<'a> Attempts<'a> {
             }
         };
 
-        self.remaining -= 1;
+        self.attempts += 1;
+        self.deliveries += 1;
         let backend = Arc::clone(&lease.backend);
         let connection = Connection::new(link, lease, Rc::clone(self.transfer));
         let mut exchange =
@@ -146,13 +156,13 @@ impl<'a> Attempts<'a> {
 
         match result {
             Ok(answer) => return Ok(Outcome::Answered(answer)),
-            Err(Failure::Unsent(body)) => self.body = body,
+            Err(Failure::Unsent(body)) => {
+                self.body = body;
+                self.deliveries -= 1;
+            }
             Err(Failure::Unanswered) if self.transfer.is_abandoned() => {
                 return Err(ProxyError::Incomplete);
             }
-
-            // The backend may already have acted on the request.
-            Err(Failure::Unanswered) if !self.is_repeatable => self.remaining = 0,
             Err(Failure::Unanswered) => {}
         }
         Ok(Outcome::Failed)
@@ -161,7 +171,7 @@ impl<'a> Attempts<'a> {
     fn reuse(&self, lease: &Lease, now: Instant) -> Option<Box<Link>> {
         // A pooled connection to a dead machine looks open, so a repetition insists on a new
         // connection.
-        if self.remaining < ATTEMPTS_MAX || lease.rank >= Rank::Doubted {
+        if self.attempts > 0 || lease.rank >= Rank::Doubted {
             return None;
         }
         let link = self.transfer.client.worker.pool.take(

@@ -18,7 +18,7 @@ use crate::fixture::*;
 use crate::holding::sleeping;
 use crate::overload::{APP_SHARE, start_small, wait_for_admission};
 use crate::transparency::{FIRST_CHUNK, REFUSAL};
-use crate::{OK, SHORT, is_pending, tls};
+use crate::{OK, SHORT, crashing_backends, is_pending, tls};
 
 /// The preface, and empty settings.
 const PREFACE: &str = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
@@ -93,6 +93,21 @@ async fn translates_authority_and_cookies() {
             assert!(head.lines().any(|sent| sent == line), "{head}");
         }
         assert_eq!(response.await.unwrap().headers()["content-length"], "7");
+    }
+}
+
+#[tokio::test]
+async fn request_that_crashes_its_backends_reaches_only_two() {
+    for is_grpc in [false, true] {
+        let (router, address) = start(Limits::default());
+        let (backends, reached) = crashing_backends().await;
+        router.set(&key("web"), &Route { backends, is_grpc, ..Route::default() }).unwrap();
+
+        let mut client = connect(Wire::open(address, "").await).await;
+        let request = Request::get("http://web/").body(Full::default()).unwrap();
+
+        assert_eq!(client.send_request(request).await.unwrap().status(), 502);
+        assert_eq!(reached.len(), 2, "gRPC: {is_grpc}");
     }
 }
 

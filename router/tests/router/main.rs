@@ -124,6 +124,36 @@ async fn retries_delivered_request_only_if_idempotent() {
     }
 }
 
+/// Returns four backends that end when they have read a request, each after an address that refuses
+/// connections. The channel gets a message for each end.
+async fn crashing_backends() -> (Vec<String>, mpsc::Receiver<()>) {
+    let (crashed, crashes) = mpsc::channel(4);
+    let mut addresses = Vec::new();
+    for closed_port in 1..=4 {
+        let backend = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        addresses.extend([format!("127.0.0.1:{closed_port}"), name(&backend)]);
+
+        let crashed = crashed.clone();
+        tokio::spawn(async move {
+            let (_connection, _) = answer(&backend, "").await;
+            // The request of HTTP/2 follows the preface, which looks like a head.
+            tokio::time::sleep(SHORT / 4).await;
+            crashed.send(()).await.unwrap();
+        });
+    }
+    (addresses, crashes)
+}
+
+#[tokio::test]
+async fn request_that_crashes_its_backends_reaches_only_two() {
+    let (router, address) = start(Limits::default());
+    let (backends, reached) = crashing_backends().await;
+    set(&router, "web", backends);
+
+    assert_eq!(Wire::open(address, GET).await.status().await, 502);
+    assert_eq!(reached.len(), 2);
+}
+
 #[tokio::test]
 async fn removed_backend_is_busy_until_its_response_ends() {
     let (router, address) = start(Limits::default());
