@@ -121,10 +121,24 @@ impl Journal {
 
     /// Records a fact.
     pub fn record(&mut self, now: Now, note: Note) {
-        let entry = self.new_entry(now, note);
-        let newest = self.retention.newest_fact(&entry.role);
-        let earlier = newest.and_then(|sequence| self.by_sequence.get(&sequence));
-        self.publish(merge(earlier, entry));
+        self.record_in(now, None, note);
+    }
+
+    /// Counts a fact in the entry `earlier`, which takes its description. Without that entry, records
+    /// the fact as usual. Returns the id of the entry that has the fact.
+    pub(crate) fn record_in(&mut self, now: Now, earlier: Option<&str>, note: Note) -> String {
+        let new = self.new_entry(now, note);
+        let entry = match earlier.and_then(|id| self.get(id)) {
+            Some(earlier) => count_in(earlier, new),
+            None => {
+                let newest = self.retention.newest_fact(&new.role);
+                merge(newest.and_then(|sequence| self.by_sequence.get(&sequence)), new)
+            }
+        };
+
+        let id = entry.id.clone();
+        self.publish(entry);
+        id
     }
 
     /// Begins a problem. If the problem is open, only updates its description.
@@ -358,10 +372,10 @@ fn merge(earlier: Option<&Entry>, new: Entry) -> Entry {
     let pause = new.last_time.duration_since(earlier.end_time().unwrap_or(earlier.last_time));
     let is_same = (&earlier.subject, earlier.kind, &earlier.summary, &earlier.author)
         == (&new.subject, new.kind, &new.summary, &new.author);
-    if !is_same || pause > REPEAT_WINDOW {
-        return new;
-    }
+    if is_same && pause <= REPEAT_WINDOW { count_in(earlier, new) } else { new }
+}
 
+fn count_in(earlier: &Entry, new: Entry) -> Entry {
     Entry {
         id: earlier.id.clone(),
         first_time: earlier.first_time,

@@ -66,8 +66,8 @@ struct Outage {
     /// The same without the time in which the subject was only partly down.
     wholly_down_since_ns: Option<u64>,
     up_since_ns: Option<u64>,
-    /// The time of the last crash that has got its own entry.
-    crash_entry_ns: Option<u64>,
+    /// The id of the entry that counts the recent crashes, and the time of the first of them.
+    crash_entry: Option<(String, u64)>,
     /// The time for which the subject has worked between its last two failures.
     respite: Duration,
     /// False while the subject has only been down within its grace.
@@ -121,29 +121,31 @@ impl Outages {
 
     /// Counts a crash of `member`, one of `members` instances or nodes. A review must follow.
     ///
-    /// Returns true if the crash should be recorded as a fact. Such facts are rare enough not to
-    /// displace the history of changes.
-    #[must_use]
+    /// The crash counts in the outage of the note's subject, or else in a fact. Crashes that are
+    /// close together share that fact, so that they do not displace the history of changes.
     pub fn crashed(
         &mut self,
         now: Now,
-        name: &str,
+        note: Note,
         member: String,
         members: usize,
         journal: &mut Journal,
-    ) -> bool {
+    ) {
+        let name = &note.subject.name;
         let outage = self.0.entry(name.to_owned()).or_insert_with(|| Outage::new(name));
         outage.count_crash(now, member);
         let repeated = outage.crashes.values().filter(|crashes| crashes.are_repeating(now));
         outage.have_all_crashed = repeated.count() >= members;
-        journal.repeat(now, &outage.key);
 
-        let is_news = journal.open_problem(&outage.key).is_none()
-            && outage.crash_entry_ns.is_none_or(|time_ns| now.since(time_ns) >= MEMORY);
-        if is_news {
-            outage.crash_entry_ns = Some(now.mono_ns);
+        // A crash loop begins with the next review, and counts this crash as its first.
+        if outage.is_looping || journal.open_problem(&outage.key).is_some() {
+            return journal.repeat(now, &outage.key);
         }
-        is_news
+
+        let recent = outage.crash_entry.take().filter(|(_, time_ns)| now.since(*time_ns) < MEMORY);
+        let (earlier, time_ns) = recent.unzip();
+        let id = journal.record_in(now, earlier.as_deref(), note);
+        outage.crash_entry = Some((id, time_ns.unwrap_or(now.mono_ns)));
     }
 
     /// Ends the outage of a subject that no longer exists.

@@ -144,13 +144,15 @@ fn news(health: impl Fn(u64) -> Health, crash: impl Fn(u64) -> Option<u64>) -> V
     let mut journal = Journal::new("apps");
     let mut outages = Outages::restore(&journal);
     let has_news = |&second: &u64| {
-        let cursor = journal.sequence();
         if second == 1800 {
             outages = Outages::restore(&journal);
         }
         if let Some(index) = crash(second) {
-            _ = outages.crashed(at(second), "/web", index.to_string(), 2, &mut journal);
+            let note = note("shop", Kind::Crash, "crashed");
+            outages.crashed(at(second), note, index.to_string(), 2, &mut journal);
         }
+
+        let cursor = journal.sequence();
         if let Some(kind) = outages.review(at(second), "/web", health(second), &mut journal).problem
         {
             outages.report(at(second), note("shop", kind, "failing"), &mut journal);

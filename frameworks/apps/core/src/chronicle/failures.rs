@@ -95,11 +95,10 @@ fn health_while_down(workload: &Workload, is_deploying: bool, cx: &Context) -> H
 pub(crate) fn report_crash(workload: &Workload, index: u32, cx: &mut Context) {
     let id = workload.id();
     let members = workload.desired() as usize;
-    if cx.outages.crashed(cx.now, id.as_str(), index.to_string(), members, &mut cx.journal) {
-        let summary = format!("crashed{}", last_failure(workload));
-        let note = Note::new(subject_of(workload.app()), Kind::Crash, summary);
-        cx.journal.record(cx.now, note.hint(format!("mezzo app logs {id} --failed")));
-    }
+    let summary = format!("crashed{}", last_failure(workload));
+    let note = Note::new(subject_of(workload.app()), Kind::Crash, summary)
+        .hint(format!("mezzo app logs {id} --failed"));
+    cx.outages.crashed(cx.now, note, index.to_string(), members, &mut cx.journal);
 }
 
 /// Begins or updates an outage. `state` is the app's explanation.

@@ -200,6 +200,18 @@ fn rare_crashes_are_facts() {
 }
 
 #[test]
+fn crashes_on_several_agents_all_count_in_one_fact() {
+    let mut world = World::running(3, &[app("/web", 3, json!({}))]);
+    for task in world.ids("/web") {
+        world.cluster.report(&task, TaskState::TaskFailed);
+        world.run(2.0);
+    }
+
+    let crashes = world.scheduler.journal().after(0).filter(|entry| entry.kind == Kind::Crash);
+    assert_eq!(Vec::from_iter(crashes.map(|entry| entry.count)), [3]);
+}
+
+#[test]
 fn unscheduled_run_without_room_is_a_problem() {
     let mut world = World::running(0, &[job(json!({}), "exit")]);
     world.run(300.0);

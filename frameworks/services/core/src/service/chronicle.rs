@@ -104,11 +104,10 @@ impl Chronicle {
         }));
         for node in &crashed {
             let members = service.nodes.len();
-            if cx.outages.crashed(cx.now, name, node.name.clone(), members, &mut cx.journal) {
-                let note =
-                    Note::new(subject_of(service), Kind::Crash, format!("{} crashed", node.name));
-                cx.journal.record(cx.now, note.hint(format!("mezzo service logs {name}")));
-            }
+            let note =
+                Note::new(subject_of(service), Kind::Crash, format!("{} crashed", node.name))
+                    .hint(format!("mezzo service logs {name}"));
+            cx.outages.crashed(cx.now, note, node.name.clone(), members, &mut cx.journal);
         }
 
         let down = Vec::from_iter(service.nodes.values().filter(|node| is_down(service, node)));
