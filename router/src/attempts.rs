@@ -154,8 +154,13 @@ impl<'a> Attempts<'a> {
             }
         };
 
+        let Entry { key, tally, .. } = self.route;
+        let count = |status| tally.count(key, backend.address(), self.head.uri.path(), status);
         match result {
-            Ok(answer) => return Ok(Outcome::Answered(answer)),
+            Ok(answer) => {
+                count(answer.0.status());
+                return Ok(Outcome::Answered(answer));
+            }
             Err(Failure::Unsent(body)) => {
                 self.body = body;
                 self.deliveries -= 1;
@@ -163,7 +168,7 @@ impl<'a> Attempts<'a> {
             Err(Failure::Unanswered) if self.transfer.is_abandoned() => {
                 return Err(ProxyError::Incomplete);
             }
-            Err(Failure::Unanswered) => {}
+            Err(Failure::Unanswered) => count(ProxyError::Backend.status()),
         }
         Ok(Outcome::Failed)
     }

@@ -8,10 +8,10 @@ use crate::client::Client;
 use crate::header_names::remove_forged;
 use crate::headers::{elements, join};
 
-static FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
-static HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
+pub(crate) static FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
+pub(crate) static HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
 static PORT: HeaderName = HeaderName::from_static("x-forwarded-port");
-static PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
+pub(crate) static PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
 
 /// Returns whether a trusted proxy received the request over TLS, or `None` if no such proxy
 /// reports the protocol.

@@ -29,6 +29,7 @@
 //! | `transfer`, `upload`, `download`, `chunk` | the progress of a request, its body, and the response's body |
 //! | `dial`, `connection`, `link`, `pool` | the race for a connection to a backend, its use, its protocol, its reuse |
 //! | `record`, `statistics`, `access_log` | counting and logging requests |
+//! | `tally`, `test_request` | the responses of single backends, to visitors and to the router's own `GET` |
 //! | `activity`, `concurrency` | the routes with recent traffic, and their load |
 //! | `socket`, `batch`, `alarm`, `subtask` | sockets, their writes, timers and wake-ups |
 
@@ -81,6 +82,8 @@ mod socket;
 mod statistics;
 mod subtask;
 mod table;
+mod tally;
+mod test_request;
 mod tls;
 mod transfer;
 mod tunnel;
@@ -99,3 +102,4 @@ pub use overload::Overload;
 pub use route::{InvalidRoute, OnDemand, Owner, Route, RouteKey};
 pub use router::Router;
 pub use statistics::{LATENCY_BOUNDS, Statistics, Totals};
+pub use tally::ResponseKind;

@@ -17,6 +17,15 @@ pub(crate) const DELIVERIES_MAX: usize = 2;
 /// before the request has left the router.
 pub(crate) const ATTEMPTS_MAX: usize = 3;
 
+/// Number of the hashes by which a tally tells paths apart. It is a prime below 255.
+pub(crate) const PATH_HASHES: u32 = 61;
+
+/// Time for the response to a test request, and then for its body.
+pub(crate) const TEST_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Maximum size of the body that a test request reads; enough for a usual page.
+pub(crate) const TEST_BODY_BYTES_MAX: usize = 1 << 20;
+
 /// Time to connect to a backend; enough for one retransmitted SYN.
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 

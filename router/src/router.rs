@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::thread::available_parallelism;
 use std::time::{Duration, SystemTime};
 
+use http::StatusCode;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 use tokio_rustls::rustls::ServerConfig;
@@ -23,7 +24,7 @@ use crate::tls::Certificates;
 use crate::worker::WorkerThread;
 use crate::{
     Activity, BrokenPath, Certificate, Config, InvalidCertificate, InvalidRoute, Listening,
-    Protocol, Route, RouteKey, Statistics, Totals, listener,
+    Protocol, ResponseKind, Route, RouteKey, Statistics, Totals, listener, test_request,
 };
 
 /// A running proxy. Clones share it, and dropping the last clone closes all listeners and
@@ -193,6 +194,24 @@ impl Router {
     /// about a second before. Idle routes add nothing to the cost.
     pub fn take_activity(&self) -> Vec<Activity> {
         self.shared.table.active.take(Instant::now())
+    }
+
+    /// Returns the numbers of a route's responses since the previous call. The route counts its
+    /// responses only after a call with `keeps_counting`.
+    pub fn take_responses(&self, key: &RouteKey, keeps_counting: bool) -> Vec<(ResponseKind, u64)> {
+        self.shared.table.get(key).map(|route| route.tally.take(keeps_counting)).unwrap_or_default()
+    }
+
+    /// Sends a `GET` of a route's path to one of its backends. The request counts in no statistics.
+    /// Returns `None` if the route has no such backend, or the backend must get no request.
+    pub async fn test(&self, key: &RouteKey, backend: &str) -> Option<StatusCode> {
+        let RouteKey::Http { host, path } = key else { return None };
+        let route = self.shared.table.get(key)?;
+        let backend = route.balancer.backends().into_iter().find(|own| own.address() == backend)?;
+        backend.rank(Instant::now())?;
+
+        let options = *route.options.read();
+        Some(test_request::get(&backend, host, path, options).await)
     }
 
     /// Waits until an [on-demand](Route::on_demand) route gets a request after being idle, or

@@ -24,6 +24,7 @@ use crate::health::Contact;
 use crate::hold::{Cause, Queue};
 use crate::limits::FOREVER;
 use crate::statistics::Counters;
+use crate::tally::Tally;
 use crate::{BrokenPath, InvalidRoute, Route, RouteKey, Statistics};
 
 #[derive(Debug)]
@@ -53,6 +54,7 @@ pub(crate) struct Entry {
     pub(crate) balancer: Balancer,
     pub(crate) queue: Queue,
     pub(crate) counters: Counters,
+    pub(crate) tally: Tally,
     pub(crate) tracking: Tracking,
 }
 
@@ -118,6 +120,7 @@ impl Table {
             balancer: Balancer::default(),
             queue: Queue::default(),
             counters: Counters::default(),
+            tally: Tally::default(),
             tracking: Tracking::default(),
         };
         entry.queue.update(cause, || set_backends(&entry.balancer));

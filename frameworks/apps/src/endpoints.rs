@@ -6,7 +6,9 @@ use std::net::SocketAddr;
 
 use mezzo_apps_core::{AgentProfile, Instance, Scheduler};
 use mezzo_apps_model::{App, PathId, RouteKey};
-use mezzo_router_protocol::{Endpoint, Endpoints, RouteProtocol, Rule, Timeout, Update};
+use mezzo_router_protocol::{
+    Comparison, Endpoint, Endpoints, RouteProtocol, Rule, Timeout, Update,
+};
 use mezzo_scheduler_shell::join_host_port;
 use mezzo_types::AddressScope;
 use mezzo_types::top_level_role;
@@ -40,6 +42,7 @@ pub(crate) fn update_for_routers(core: &Scheduler, id: &PathId) -> Update {
             }
         }
 
+        endpoints.comparison = comparison(core, id);
         if core.is_held(id) {
             let foreign = core.backends(id).filter(|instance| instance.is_foreign);
             endpoints.strays = stray_addresses(core, id);
@@ -47,6 +50,16 @@ pub(crate) fn update_for_routers(core: &Scheduler, id: &PathId) -> Update {
         }
     }
     update
+}
+
+/// Returns the backends of the two releases whose responses the core wants to compare.
+pub(crate) fn comparison(core: &Scheduler, id: &PathId) -> Option<Comparison> {
+    let releases = core.compared(id)?;
+    let [old, new] = releases.map(|release| {
+        let own = core.backends(id).filter(|instance| instance.app.config_version() == release);
+        own.flat_map(addresses).flatten().collect()
+    });
+    Some(Comparison { release: releases[1].unix_ms(), old, new })
 }
 
 fn without_instances(core: &Scheduler, id: &PathId) -> Update {

@@ -6,6 +6,7 @@ mod image_calls;
 mod keep_waiters;
 mod pulls;
 pub(crate) mod quotas;
+mod responses;
 mod state;
 mod storage_copies;
 mod subscribers;
@@ -104,6 +105,7 @@ impl Framework for Apps {
 
         self.decide_labels(state, term).await;
         state.wake_apps();
+        state.pass_samples();
         state.confirm_certificates();
         if let Some(usage) = state.usage_reader.take() {
             state.core.handle(state.now(), Input::Usage(usage));
@@ -192,6 +194,7 @@ impl Apps {
             Effect::CallAgent(call) => state.call_agent(call, term),
             Effect::ImageKept(task, outcome) => state.keep_waiters.finish(&task, outcome),
             Effect::ReadRequests(id) => state.read_requests(id),
+            Effect::ReadTraffic(id) => state.read_traffic(id),
             Effect::ReadQuotas => match quotas::read(&term.master).await {
                 Ok(quotas) => state.core.handle(state.now(), Input::Quotas(quotas)),
                 Err(error) => tracing::warn!(error = %chain(&error), "could not read the quotas"),

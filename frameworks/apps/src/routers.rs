@@ -11,6 +11,7 @@ use std::time::Duration;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use mezzo_apps_model::PathId;
+use mezzo_router_protocol::Sample;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -39,6 +40,15 @@ impl Routers {
             self.change(|fleet| woken = fleet.take_woken());
         }
         woken
+    }
+
+    /// Returns the samples that routers have reported since the previous call.
+    pub(crate) fn take_samples(&self) -> Vec<Sample> {
+        let mut samples = Vec::new();
+        if self.read(Fleet::has_samples) {
+            self.change(|fleet| samples = fleet.take_samples());
+        }
+        samples
     }
 
     /// Returns a future that ends when the live routers have applied the last checkpoint and have

@@ -17,6 +17,7 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use crate::certificates::Certificates;
+use crate::comparisons::Comparisons;
 use crate::listeners::Listeners;
 use crate::node::Node;
 use crate::reports::{self, Reports};
@@ -102,6 +103,7 @@ impl Daemon {
             limits: config.limits,
             routes: Mutex::new(Routes::new(router.clone(), stored.apps)),
             listeners: Mutex::new(Listeners::new(router.clone(), ip, web, sockets)),
+            comparisons: Comparisons::new(router.clone()),
             router,
             certificates,
             store,

@@ -27,6 +27,7 @@ pub(crate) async fn follow(node: &Node, locator: &Locator, identity: &Identity) 
     let mut next_warning = Instant::now();
     loop {
         let outcome = follow_until_replaced(node, locator, identity).await;
+        node.comparisons.clear();
         if node.leader.send_replace(None).is_some() {
             pause = PAUSE_MIN;
         }
@@ -98,6 +99,7 @@ impl<'a> Stream<'a> {
         if node.routes.lock().apply(&update) {
             node.store.mark_outdated();
         }
+        node.comparisons.apply(&update);
 
         match update {
             Update::Tls { update } => {

@@ -12,12 +12,14 @@
 //! | `locator`, `leader` | the search for the leading scheduler, and requests to it |
 //! | `follower`, `reports` | the leader's stream, and the answers to it |
 //! | `routes`, `certificates`, `challenges` | the content that the router serves |
+//! | `comparisons` | the responses by which the leader judges a release |
 //! | `store` | the file from which the router starts |
 //! | `sockets`, `listeners` | sockets that outlive the process, and their use |
 
 mod admin;
 mod certificates;
 mod challenges;
+mod comparisons;
 mod daemon;
 mod error;
 mod flags;

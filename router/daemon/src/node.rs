@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::certificates::Certificates;
+use crate::comparisons::Comparisons;
 use crate::leader::Leader;
 use crate::listeners::Listeners;
 use crate::reports::Reports;
@@ -27,6 +28,7 @@ pub(crate) struct Node {
     pub(crate) listeners: Mutex<Listeners>,
     pub(crate) store: Store,
     pub(crate) reports: Reports,
+    pub(crate) comparisons: Comparisons,
     /// The leader whose stream is open and has delivered all routes.
     pub(crate) leader: watch::Sender<Option<Leader>>,
     /// True if the last leader has sent its routes without certificates.

@@ -1,5 +1,5 @@
 //! Reports to the leader, which waits for them before it finishes a deployment or stops an
-//! instance. Their traffic wakes and scales apps.
+//! instance. Their traffic wakes and scales apps, and their samples judge releases.
 
 use std::convert::Infallible;
 use std::sync::atomic::Ordering;
@@ -92,6 +92,7 @@ pub(crate) async fn keep_sending(node: &Node, leader: &Leader) -> Infallible {
         tokio::select! {
             () = node.reports.due.notified() => {}
             () = node.router.demanded() => {}
+            () = node.comparisons.first_response() => {}
             () = sleep(REPORT_INTERVAL) => {}
         }
         if let Err(error) = send(leader, &mut connection, next_report(node)).await {
@@ -146,6 +147,7 @@ fn next_report(node: &Node) -> Report {
         broken_paths: broken_paths.collect(),
         unreached,
         traffic: node.router.take_activity().into_iter().map(route_traffic).collect(),
+        samples: node.comparisons.take_samples(),
         holds_requests: true,
         passes_tls: true,
     }

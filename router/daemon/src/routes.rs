@@ -10,6 +10,7 @@ use mezzo_router_protocol::{AppId, RouteKey, Rule, Update, WakeState};
 use serde::{Deserialize, Serialize};
 
 use self::table::Table;
+pub(crate) use self::table::table_key;
 
 /// The routes of one app.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

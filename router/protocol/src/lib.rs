@@ -9,6 +9,7 @@
 
 mod app_id;
 mod certificates;
+mod comparison;
 mod report;
 mod route;
 mod stream;
@@ -18,6 +19,7 @@ pub use app_id::AppId;
 pub use certificates::{
     CHALLENGES_PATH, CertificateFeed, CertificateSet, CertificateUpdate, Challenge, Pem,
 };
+pub use comparison::{Comparison, Counts, Responses, Sample};
 pub use report::{
     BrokenPath, LATENCY_BOUNDS_MS, LatencyCounts, Overload, REPORT_INTERVAL, REPORTS_PATH, Report,
     RouteProblem, RouteTraffic, RouterInfo, Traffic,

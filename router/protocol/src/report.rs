@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{AppId, Checkpoint, RouteKey};
+use crate::{AppId, Checkpoint, RouteKey, Sample};
 
 /// Path to which a router posts its [`Report`]s, one at a time.
 pub const REPORTS_PATH: &str = "/mezzo/v1/router/reports";
 
-/// Maximum time between two reports. A router also reports after each checkpoint, and to wake an
-/// app.
+/// Maximum time between two reports. A router also reports after each checkpoint, to wake an app,
+/// and when a release has answered its first `GET`.
 pub const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Inclusive upper bounds of the buckets of [`LatencyCounts`]. They must be the same in all
@@ -51,6 +51,9 @@ pub struct Report {
     /// The traffic since the previous report, without the idle routes. Each entry wakes the apps of
     /// its route.
     pub traffic: Vec<RouteTraffic>,
+    /// The responses of the apps whose releases are [compared](crate::Endpoints::comparison).
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub samples: Vec<Sample>,
     /// Always true. Without this field, a leader of 0.2 would let no app fall asleep.
     pub holds_requests: bool,
     /// False for a router of 0.2, which ignores TLS routes.

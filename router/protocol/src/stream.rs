@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{AppId, CertificateUpdate, RouteKey, RouteProtocol, Timeout};
+use crate::{AppId, CertificateUpdate, Comparison, RouteKey, RouteProtocol, Timeout};
 
 /// Path of the stream of [`Update`]s.
 pub const ENDPOINTS_PATH: &str = "/mezzo/v1/endpoints";
@@ -101,6 +101,9 @@ pub struct Endpoints {
     /// routes that they have for these addresses.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub strays: BTreeSet<String>,
+    /// Set while the app's newest release is judged by its responses. Only routers get this field.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub comparison: Option<Comparison>,
     pub instances: Vec<Endpoint>,
 }
 
@@ -145,6 +148,7 @@ impl Endpoints {
             wake: None,
             listens_late: false,
             strays: BTreeSet::new(),
+            comparison: None,
             instances: Vec::new(),
         }
     }

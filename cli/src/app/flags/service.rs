@@ -107,6 +107,11 @@ struct UpdateFlags {
     #[arg(long, value_name = "TIME", value_parser = parse_seconds)]
     min_healthy_time: Option<Duration>,
 
+    /// Fail an update that answers nearly all requests with 5xx, and report a route that mostly
+    /// does so [default: true]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    check_responses: Option<bool>,
+
     /// Share of the instances that stay healthy during an update, from 0 to 1 [default: 1]
     #[arg(long, value_name = "SHARE", value_parser = parse_share)]
     min_capacity: Option<f64>,
@@ -228,6 +233,7 @@ impl UpdateFlags {
         settings.resize_in_place = self.resize_in_place;
         settings.promote = self.promote;
         settings.min_healthy_time = self.min_healthy_time.map(Seconds);
+        settings.check_responses = self.check_responses;
         settings.progress_deadline = self.progress_deadline.map(Seconds);
         settings.on_failure = self.on_failure;
 

@@ -226,7 +226,13 @@ impl Context {
     pub fn subscription_changed(&mut self) {
         self.missing_agents.resubscribe();
         self.effects.retain(|effect| {
-            matches!(effect, Effect::Event(_) | Effect::Pull(_) | Effect::CheckLaunch(_))
+            matches!(
+                effect,
+                Effect::Event(_)
+                    | Effect::Pull(_)
+                    | Effect::CheckLaunch(_)
+                    | Effect::ReadTraffic(_)
+            )
         });
     }
 

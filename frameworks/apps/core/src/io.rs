@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use mezzo_apps_model::api::{RunCommand, StartRun, StartTransfer};
 use mezzo_apps_model::built::{BuildTaskId, KeptImage};
-use mezzo_apps_model::routing::RouterSettings;
+use mezzo_apps_model::routing::{Counts, RouterSettings, Sample};
 use mezzo_apps_model::{App, Definitions, Direction, PathId, Timestamp};
 use mezzo_journal::Report;
 use mezzo_proto::v1;
@@ -51,6 +51,10 @@ pub enum Input {
     ServiceTasks(Vec<WaitingTask>),
     /// The answer to [`Effect::ReadRequests`].
     Requests(PathId, RequestLoad),
+    /// The answer to [`Effect::ReadTraffic`]; `None` if no router can reach the old release.
+    Traffic(PathId, Option<Counts>),
+    /// A router's report on an app whose releases are [compared](crate::Scheduler::compared).
+    Responses(PathId, Sample),
     /// The answer to [`Effect::ReadUsage`], without the agents that did not answer.
     Usage(Usage),
     /// The periodic reading of the agents' disks, while the scheduler
@@ -224,6 +228,9 @@ pub enum Effect {
     ReadServiceTasks,
     /// Asks for the routers' view of an autoscaled app that is awake.
     ReadRequests(PathId),
+    /// Asks for the last seconds of traffic on the routes of an app whose releases are
+    /// [compared](crate::Scheduler::compared).
+    ReadTraffic(PathId),
     /// Asks agents for the counters of their tasks. The answer may follow in a later round, or
     /// never.
     ReadUsage(BTreeSet<AgentId>),

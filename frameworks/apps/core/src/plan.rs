@@ -115,6 +115,8 @@ pub struct Transition {
     pub(crate) after: Awaited,
     /// True if the app or job runs again, because the [`Basis`] of its completion no longer exists.
     pub(crate) repeats: bool,
+    /// True if a new release is judged by its responses. Requests to `/v2` are exempt.
+    pub(crate) checks_responses: bool,
 }
 
 /// The settings of a group before and after a change; `None` if the group does not exist.

@@ -194,6 +194,13 @@ impl Scheduler {
                 self.review_precedence();
             }
             Input::Requests(id, load) => self.apply_requests(&id, load),
+            Input::Traffic(id, traffic) => {
+                self.workloads.change(&id, |workload| workload.set_traffic(traffic));
+            }
+            Input::Responses(id, sample) => {
+                self.workloads
+                    .change(&id, |workload| workload.record_responses(sample, &mut self.cx));
+            }
             Input::Usage(usage) => self.apply_usage(&usage),
             Input::Disks(reading) => self.cx.growth.observe(now, reading, &mut self.cx.volumes),
             Input::ImageAgents(agents) => self.set_image_agents(agents),

@@ -44,6 +44,8 @@ pub(crate) enum Timer {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum AppTimer {
     Backoff,
+    /// The end of the wait for the old release's first response.
+    Baseline,
     /// The end of a gang's pause.
     Gang,
     /// The next question to the agents that have refused a launch.
@@ -56,6 +58,8 @@ pub(crate) enum AppTimer {
     Schedule,
     /// The end of the time for which a release may try to fill the empty slots.
     StandIn,
+    /// The end of the wait for news of the new release's responses.
+    Verdict,
 }
 
 /// A step in the shutdown of a machine.

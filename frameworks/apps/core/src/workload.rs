@@ -21,10 +21,12 @@ mod places;
 mod pulls;
 mod quota;
 mod rebalance;
+mod regression;
 mod releases;
 mod replacements;
 mod report;
 mod resize;
+mod response_check;
 mod rollout;
 mod runs;
 mod scale_order;
@@ -40,7 +42,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mezzo_apps_model::api::{RunCommand, RunState};
-use mezzo_apps_model::{App, Job, OneOff, PathId, Promote};
+use mezzo_apps_model::routing::{Counts, Sample};
+use mezzo_apps_model::{App, Job, OneOff, PathId, Promote, Timestamp};
 use mezzo_instances::Stop;
 use mezzo_proto::v1::TaskState;
 use mezzo_toolkit::Placement;
@@ -66,6 +69,7 @@ use rebalance::Rebalance;
 use releases::{Releases, ReleasesRecord};
 use replacements::Replacements;
 pub(crate) use report::counted;
+use response_check::ResponseCheck;
 use rollout::Capacity;
 pub(crate) use rollout::min_healthy_in_update;
 pub(crate) use runs::RunNews;
@@ -116,6 +120,9 @@ pub(crate) struct WorkloadRecord {
     /// The state of the app's dependencies and volumes at its last completion.
     #[serde(skip_serializing_if = "Option::is_none")]
     basis: Option<Basis>,
+    /// Set while the newest release is an update that its responses can fail.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    response_check: Option<ResponseCheck>,
 }
 
 /// The state of an app's part in a deployment.
@@ -274,6 +281,11 @@ impl Workload {
         } else if was_migrating {
             self.record.runs.abandon();
         }
+
+        let check = self.record.response_check.take().map(|own| own.pass_on(&self.instances, cx));
+        if transition.checks_responses && ResponseCheck::applies_to(&self.releases) {
+            self.record.response_check = Some(check.unwrap_or_default());
+        }
     }
 
     /// Stops the instances of an app with one instance per agent that its constraints no longer
@@ -391,6 +403,7 @@ impl Workload {
 
     pub fn promote(&mut self, cx: &mut Context) {
         self.releases.conditions.promote();
+        self.retry_responses(cx);
         self.reset_failures(cx);
         self.releases_changed(cx);
     }
@@ -405,8 +418,52 @@ impl Workload {
     /// Lets the limits of the deployment begin again, but keeps the launch delays.
     pub fn excuse_failures(&mut self, cx: &mut Context) {
         self.record.failures.reset();
+        self.retry_responses(cx);
         self.watch(self.watch.is_some(), cx);
         self.save(cx);
+    }
+
+    /// Returns the old and the new release, while the routers should compare them.
+    pub fn compared(&self) -> Option<[Timestamp; 2]> {
+        self.record.response_check.as_ref().filter(|check| check.is_comparing())?;
+        Some([self.releases.stable()?, self.app()].map(|app| app.config_version()))
+    }
+
+    pub fn set_traffic(&mut self, traffic: Option<Counts>) {
+        if let Some(check) = &mut self.record.response_check {
+            check.set_traffic(traffic);
+        }
+    }
+
+    pub fn record_responses(&mut self, sample: Sample, cx: &mut Context) {
+        if let Some(check) = &mut self.record.response_check
+            && check.record(sample, &mut self.instances, cx)
+        {
+            self.save(cx);
+        }
+    }
+
+    fn retry_responses(&mut self, cx: &mut Context) {
+        if let Some(check) = &mut self.record.response_check {
+            check.retry(&self.instances, cx);
+        }
+    }
+
+    fn review_responses(&mut self, cx: &mut Context) {
+        let Some(check) = &mut self.record.response_check else { return };
+        let has_just_failed = check.is_comparing() && check.failure().is_some();
+        check.review(self.watch.is_some(), &self.releases, &mut self.instances, cx);
+
+        if self.releases.is_proven() {
+            self.record.response_check = None;
+        } else if has_just_failed {
+            // `mezzo app logs --failed` prints the output of this instance.
+            if let Some(instance) = self.instances.iter().find(|own| self.serves(own)) {
+                let cause = "the instance answered its requests with errors".to_owned();
+                self.record.failures.set_last(instance, cause, cx.time());
+            }
+            self.save(cx);
+        }
     }
 
     /// Returns whether a completion since the last call needs [`set_basis`](Self::set_basis).
@@ -453,6 +510,7 @@ impl Workload {
     }
 
     fn advance(&mut self, cx: &mut Context) {
+        self.review_responses(cx);
         let promotes_itself = self.app().mezzo.promote == Some(Promote::Auto) && self.desired() > 0;
         if promotes_itself && self.awaits_promotion() {
             self.promote(cx);
@@ -476,7 +534,9 @@ impl Workload {
             let capacity = self.capacity();
             let order = self.stop_order();
             rollout::scale(&mut self.instances, capacity, order, &self.record.replacements, cx);
-            self.replace_instances(cx);
+            if !self.record.response_check.as_ref().is_some_and(ResponseCheck::awaits_baseline) {
+                self.replace_instances(cx);
+            }
         } else if let Some(one_off) = self.app().one_off() {
             self.advance_one_off(one_off, cx);
         } else if self.record.runs.is_abandoned() && self.instances.counts().tasks == 0 {
@@ -487,6 +547,7 @@ impl Workload {
         let stable_version = self.releases.stable().map(|stable| stable.version);
         if stable_version != Some(self.app().version) && self.has_worked() {
             self.releases.prove();
+            self.review_responses(cx);
             self.review_stand_in(cx);
         }
 
@@ -659,6 +720,11 @@ impl Workload {
                 cx.engine.demands.revive(&self.app().role);
             }
             AppTimer::Gang => self.gang_wait.resume(),
+            AppTimer::Baseline | AppTimer::Verdict => {
+                if let Some(check) = &mut self.record.response_check {
+                    check.handle_timer(timer);
+                }
+            }
             _ if self.is_frozen(cx) => {}
             AppTimer::Backoff => {}
             // The releases take turns while neither can start.
@@ -671,7 +737,7 @@ impl Workload {
             }
             AppTimer::ProgressDeadline => {
                 // The new version is not to blame while it waits for a user, a master, an agent,
-                // the build of its image, or the end of old tasks.
+                // the build of its image, a verdict, or the end of old tasks.
                 let is_excused = self.awaits_promotion()
                     || !self.releases.conditions.after.is_empty()
                     || !cx.is_subscribed()
@@ -679,6 +745,7 @@ impl Workload {
                     || cx.locks_out(self.app())
                     || !cx.images.view().knows_all(self.app())
                     || self.resize.as_ref().is_some_and(resize::Attempt::awaits_agents)
+                    || self.record.response_check.as_ref().is_some_and(ResponseCheck::is_awaited)
                     || self.instances.counts().unconfirmed > 0
                     || self.instances.count(Mark::Done)
                         >= self.capacity().desired.max(self.instances.target().count.min(1));

@@ -78,6 +78,10 @@ pub struct Extensions {
     /// Time for which a new instance must stay ready before it replaces an old instance.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub min_healthy_time: Option<Seconds>,
+    /// False if errors from 500 neither fail a release nor make a route a problem. The default is
+    /// true.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub check_responses: Option<bool>,
     /// Number of new instances that run beside the old instances until the deployment is promoted.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub canary: Option<u32>,
@@ -128,6 +132,11 @@ impl Extensions {
     /// Returns `job.runOnDeploy`.
     pub fn runs_on_deploy(&self) -> bool {
         self.job.as_ref().is_some_and(|job| job.run_on_deploy)
+    }
+
+    /// Returns `checkResponses`.
+    pub fn checks_responses(&self) -> bool {
+        self.check_responses != Some(false)
     }
 
     /// Returns the configuration files, and the files that are delivered into volumes.

@@ -276,6 +276,7 @@ fn join_extensions(release: &Extensions, settings: &Extensions) -> Extensions {
         canary: settings.canary,
         promote: settings.promote,
         min_healthy_time: settings.min_healthy_time,
+        check_responses: settings.check_responses,
         progress_deadline: settings.progress_deadline,
         max_failures: settings.max_failures,
         on_failure: settings.on_failure,

@@ -5,6 +5,7 @@ mod overview;
 mod project;
 mod settings;
 
+pub use mezzo_router_protocol::{Counts, Responses, Sample};
 pub use overview::{Overview, RouteStatus, RouterStatus, TrafficHistory, TrafficSample};
 pub use project::{ProjectDomain, ProjectRouting};
 pub use settings::{PortRanges, PortRangesError, RESERVED_PORTS, RouterSettings};

@@ -184,10 +184,10 @@ pub(super) async fn report(
     let text = read_body(headers, body, REPORT_BYTES_MAX, &replica.limits, &replica.budget).await?;
     let report = text.parse(|bytes| serde_json::from_slice::<Report>(&bytes)).await?;
     node.routers.change(|fleet| fleet.record(Instant::now(), call.caller.name(), report));
-    if node
-        .routers
-        .read(|fleet| fleet.has_woken() || fleet.has_awaited_certificates(Instant::now()))
-    {
+    let has_news = node.routers.read(|fleet| {
+        fleet.has_woken() || fleet.has_samples() || fleet.has_awaited_certificates(Instant::now())
+    });
+    if has_news {
         leader.start_round();
     }
     Ok(StatusCode::NO_CONTENT.into_response())

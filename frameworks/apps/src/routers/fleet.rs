@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use mezzo_apps_model::{PathId, RouteKey, Timestamp};
-use mezzo_router_protocol::{Checkpoint, REPORT_INTERVAL, Report, RouterInfo};
+use mezzo_router_protocol::{Checkpoint, REPORT_INTERVAL, Report, RouterInfo, Sample};
 use tokio::time::Instant;
 
 use super::traffic::Counters;
@@ -20,6 +20,9 @@ pub(crate) const LISTED_MAX: Duration = Duration::from_secs(3600);
 const PROCESSES_MAX: usize = 64;
 /// Maximum concurrency that counts for a route of one router. It keeps the sums finite.
 const CONCURRENCY_MAX: f64 = 1e9;
+
+/// Maximum number of samples that wait for the next round; enough for 1,000 updates and 10 routers.
+const SAMPLES_MAX: usize = 10_000;
 
 const NO_HTTPS_PORT: &str = "has no HTTPS port; set the app scheduler's --router-https-port, or run \
     `mezzo router` instead";
@@ -81,6 +84,8 @@ pub(crate) struct Fleet {
     sleeping: BTreeSet<PathId>,
     /// The sleeping apps that have had a request since the last round.
     woken: BTreeSet<PathId>,
+    /// The samples since the last round.
+    samples: Vec<Sample>,
 }
 
 impl Fleet {
@@ -137,6 +142,8 @@ impl Fleet {
 
     pub(crate) fn record(&mut self, now: Instant, principal: Option<&str>, mut report: Report) {
         self.counters.record(now, &report.traffic);
+        self.samples.extend(std::mem::take(&mut report.samples));
+        self.samples.truncate(SAMPLES_MAX);
 
         let mut concurrency = BTreeMap::new();
         for active in std::mem::take(&mut report.traffic) {
@@ -162,6 +169,20 @@ impl Fleet {
             processes.remove(0);
         }
         processes.push(Process { report, reported_at: now, concurrency });
+    }
+
+    pub(crate) fn has_samples(&self) -> bool {
+        !self.samples.is_empty()
+    }
+
+    pub(super) fn take_samples(&mut self) -> Vec<Sample> {
+        std::mem::take(&mut self.samples)
+    }
+
+    /// Returns whether a router reports, or may be about to find this leader.
+    pub(crate) fn may_have_routers(&self, now: Instant) -> bool {
+        self.gathered_at.is_some_and(|time| now < time)
+            || self.latest_processes(now).iter().any(|process| process.is_live(now))
     }
 
     /// Returns `None` if all live routers have applied `wanted` and have no requests to `backends`.

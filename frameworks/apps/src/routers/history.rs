@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use mezzo_apps_model::routing::{TrafficHistory, TrafficSample};
-use mezzo_router_protocol::{LATENCY_BOUNDS_MS, LatencyCounts, RouteTraffic, Traffic};
+use mezzo_router_protocol::{Counts, LATENCY_BOUNDS_MS, LatencyCounts, RouteTraffic, Traffic};
 
 const INTERVAL_SECS: u64 = 10;
 /// Number of complete intervals that are kept: 15 minutes. Longer histories belong in Prometheus.
@@ -37,6 +37,14 @@ impl History {
                 self.0.push_back((current, added));
             }
         }
+    }
+
+    /// Returns the traffic of the current and the previous interval.
+    pub(super) fn latest(&self, elapsed: Duration) -> Counts {
+        let current = elapsed.as_secs() / INTERVAL_SECS;
+        let latest = self.0.iter().rev().take_while(|(number, _)| number + 1 >= current);
+        let traffic = latest.map(|(_, interval)| interval.traffic);
+        traffic.map(|Traffic { requests, errors, .. }| Counts { requests, errors }).sum()
     }
 
     /// Adds up the complete intervals of several routes.

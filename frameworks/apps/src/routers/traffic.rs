@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use mezzo_apps_model::routing::TrafficHistory;
 use mezzo_apps_model::{PathId, RouteKey};
-use mezzo_router_protocol::{LATENCY_BOUNDS_MS, RouteTraffic, Traffic};
+use mezzo_router_protocol::{Counts, LATENCY_BOUNDS_MS, RouteTraffic, Traffic};
 use tokio::time::Instant;
 
 use super::history::History;
@@ -100,6 +100,13 @@ impl Counters {
         let keys = BTreeSet::from_iter(self.routes_of(app));
         let routes = keys.into_iter().filter_map(|key| Some(&self.by_route.get(key)?.history));
         History::sum(now - self.started_at.unwrap_or(now), routes)
+    }
+
+    /// Returns the last seconds of traffic on an app's HTTP routes.
+    pub(crate) fn latest(&self, now: Instant, app: &PathId) -> Counts {
+        let elapsed = now - self.started_at.unwrap_or(now);
+        let keys = self.routes_of(app).iter().filter(|key| matches!(key, RouteKey::Http { .. }));
+        keys.filter_map(|key| Some(self.by_route.get(key)?.history.latest(elapsed))).sum()
     }
 
     pub(crate) fn totals(&self, app: &PathId) -> BTreeMap<RouteKey, Totals> {

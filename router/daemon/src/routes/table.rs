@@ -277,7 +277,7 @@ fn claim_of(key: &RouteKey) -> RouteKey {
     }
 }
 
-fn table_key(key: &RouteKey) -> TableKey {
+pub(crate) fn table_key(key: &RouteKey) -> TableKey {
     match key {
         RouteKey::Http { host, path } => TableKey::http(host, path),
         RouteKey::Tls { server_name } => TableKey::Tls { host: server_name.clone() },

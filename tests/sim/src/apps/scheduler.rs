@@ -209,6 +209,7 @@ fn poll_apps(core: &mut apps::Scheduler, world: &mut World) -> Option<Effect> {
                 world.note(format_args!("the routers report on {routed} instances of {id}"));
                 core.handle(now, Input::Requests(id, world.traffic.load(world.now_ns)));
             }
+            apps::Effect::ReadTraffic(id) => core.handle(now, Input::Traffic(id, None)),
             // The simulated apps scale by their requests, and have no built images. The routers
             // keep no tables.
             apps::Effect::ReadUsage(_)

@@ -10,12 +10,13 @@ use crate::definition::is_blank;
 use crate::report::EXTENSION;
 
 /// The settings that belong below the definition's key `mezzo`. Users need not repeat that key.
-const SETTINGS: [&str; 20] = [
+const SETTINGS: [&str; 21] = [
     "aliases",
     "allowFrom",
     "autoscale",
     "backup",
     "canary",
+    "checkResponses",
     "files",
     "job",
     "maxFailures",

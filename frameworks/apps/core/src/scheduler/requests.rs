@@ -118,9 +118,14 @@ impl Scheduler {
             Basis::repeat_outdated(&mut draft, &self.workloads, &self.cx);
         }
         let stays = Vec::from_iter(release.stayed.values().cloned());
-        let plan = self.finish(draft, release)?;
+        let mut plan = self.finish(draft, release)?;
         if plan.is_empty() && !stays.is_empty() {
             return Err(Error::AllAppsStay(stays));
+        }
+
+        let is_native = request.source != Source::Marathon;
+        for transition in plan.apps.values_mut() {
+            transition.checks_responses = is_native;
         }
 
         let isolate_roles = self.cx.network.as_ref().is_some_and(|network| network.isolate_roles);
@@ -134,7 +139,7 @@ impl Scheduler {
             reverts,
             destroys_volumes,
             victims,
-            is_native: request.source != Source::Marathon,
+            is_native,
             must_start: request.must_start,
             image_query: images.query,
             missing_image: missing.into_iter().next(),

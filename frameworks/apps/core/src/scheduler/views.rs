@@ -47,6 +47,12 @@ impl Scheduler {
         self.instances(app).filter(move |instance| is_backend(instance))
     }
 
+    /// Returns the `lastConfigChangeAt` of an app's old and new release, while the routers should
+    /// report their responses.
+    pub fn compared(&self, app: &PathId) -> Option<[Timestamp; 2]> {
+        self.workloads.get(app)?.compared()
+    }
+
     /// Returns the test that selects an app's [`backends`](Self::backends).
     pub(super) fn traffic_rule(&self, app: &PathId) -> fn(&Instance) -> bool {
         if self.instances(app).any(Instance::is_routed) {

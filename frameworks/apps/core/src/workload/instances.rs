@@ -160,6 +160,8 @@ impl Instances {
                 // containers.
                 instance.app.joins_cluster() && instance.has_peer_name(),
                 instance.task.live_containers().count(),
+                // A resized task changes sides in a comparison of releases.
+                instance.app.config_version(),
             )
         };
         if is_terminal(new.task.state) && !old.is_idle() {
@@ -289,9 +291,16 @@ impl Instances {
         Some(completed)
     }
 
+    /// Lets a ready instance count as healthy, and take over its slot.
+    pub fn make_available(&mut self, id: &InstanceId, cx: &mut Context) {
+        if let Some(instance) = self.edit(id, cx, |own| own.task.available = true).cloned() {
+            self.forget_other_completions(&instance, cx);
+        }
+    }
+
     /// Removes the completions whose slot `successor` has taken over. Until then, a rollback finds
     /// them, and repeats nothing.
-    pub fn forget_other_completions(&mut self, successor: &Instance, cx: &mut Context) {
+    fn forget_other_completions(&mut self, successor: &Instance, cx: &mut Context) {
         let slot = self.slot(successor.slot()).iter();
         let others = slot.filter(|other| other.has_completed() && other.id != successor.id);
         for id in Vec::from_iter(others.map(|other| other.id.clone())) {

@@ -11,7 +11,7 @@ use mezzo_types::Now;
 
 use super::launch::is_waiting;
 use super::target::{Kind, Mark, active, is_active};
-use super::{Failure, Workload, gang_attempt};
+use super::{Failure, ResponseCheck, Workload, gang_attempt};
 use crate::instance::Phase;
 use crate::project_volumes::PROJECT_VOLUMES_MAX;
 use crate::{Instance, InstanceId, Violation};
@@ -104,6 +104,7 @@ impl Workload {
         self.app().has_compose_lifecycle()
             && !self.gave_up()
             && !self.has_too_many_failures()
+            && self.response_failure().is_none()
             && self.current().any(|instance| instance.is_last_resort() && !instance.is_ready())
     }
 
@@ -206,6 +207,10 @@ impl Workload {
             return self.failed_deploy_run();
         }
 
+        if let Some(failure) = self.response_failure() {
+            return Some(failure.to_owned());
+        }
+
         // The failures of a release that is known to work say nothing about the deployment.
         if self.gave_up() || (!self.releases.is_proven() && self.has_too_many_failures()) {
             return Some(format!(
@@ -219,6 +224,10 @@ impl Workload {
         }
         let deadline = self.app().mezzo.progress_deadline?;
         Some(format!("no further instance became ready within {} s", deadline.0.as_secs_f64()))
+    }
+
+    fn response_failure(&self) -> Option<&str> {
+        self.record.response_check.as_ref()?.failure()
     }
 
     fn has_too_many_failures(&self) -> bool {
@@ -329,6 +338,10 @@ impl Workload {
 
         if let Some(wait) = self.attempt_phrase() {
             return Some(wait);
+        }
+        if let Some(warning) = self.record.response_check.as_ref().and_then(ResponseCheck::warning)
+        {
+            return Some(warning);
         }
 
         if !self.delay(now).is_zero() {

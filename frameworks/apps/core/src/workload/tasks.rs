@@ -230,8 +230,10 @@ impl Workload {
                 self.task_ended(&late, message, true, cx);
             }
             Phase::Ready => {
-                self.instances.edit(id, cx, |instance| instance.task.available = true);
-                self.instances.forget_other_completions(&instance, cx);
+                let check = self.record.response_check.as_mut();
+                if !check.is_some_and(|check| check.delays(&instance, &self.instances)) {
+                    self.instances.make_available(id, cx);
+                }
             }
             Phase::Suspect | Phase::NotReady | Phase::Available => {}
         }

@@ -644,6 +644,7 @@ impl World {
                 let load = self.load.read_requests(&self.cluster);
                 self.deliver(Input::Requests(app, load));
             }
+            Effect::ReadTraffic(app) => self.deliver(Input::Traffic(app, None)),
             Effect::ReadUsage(_) => {
                 let routed = self.checker.published.get("/web").cloned().unwrap_or_default();
                 let usage = self.load.read_usage(&self.cluster, &routed);

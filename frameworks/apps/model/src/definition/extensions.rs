@@ -74,6 +74,8 @@ pub struct ExtensionFields {
     #[serde(skip_serializing_if = "is_default")]
     pub min_healthy_time: Option<Seconds>,
     #[serde(skip_serializing_if = "is_default")]
+    pub check_responses: Option<bool>,
+    #[serde(skip_serializing_if = "is_default")]
     pub progress_deadline: Option<Seconds>,
     #[serde(skip_serializing_if = "is_default")]
     pub on_failure: Option<OnFailure>,

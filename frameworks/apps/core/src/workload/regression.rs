@@ -1,0 +1,179 @@
+//! Compares the responses of a new release with those of the old release.
+//!
+//! | The new release's visitors ask for | It has regressed if |
+//! |---|---|
+//! | Several paths, or a path that works | Nearly all requests fail, also without the worst path, and the old release works |
+//! | One failing path, or nothing | The route's own path fails, and works in the old release |
+//! | One failing path, and the route's own path is no page | The old release serves that path |
+
+use std::collections::VecDeque;
+use std::fmt;
+use std::time::Duration;
+
+use mezzo_apps_model::routing::{Counts, Responses};
+use mezzo_types::Now;
+use serde::{Deserialize, Serialize};
+
+/// Share of errors from which nearly all requests fail.
+const NEARLY_ALL: f64 = 0.8;
+/// Number of requests below which visitors show nothing.
+const VISITS_MIN: u64 = 3;
+/// Number of recent visits that suffice, so that a busy release is judged by its last second.
+const VISITS_KEPT: u64 = 50;
+const VISIT_AGE_MAX: Duration = Duration::from_secs(10);
+const GETS_KEPT: usize = 5;
+
+/// The latest responses of one release. They age only while further responses arrive.
+#[derive(Default)]
+pub(super) struct Recent {
+    /// The reports with visits and their times, oldest first.
+    reports: VecDeque<(u64, Responses)>,
+    gets: Vec<u16>,
+    error_status: u16,
+}
+
+/// The responses of the old release.
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct Baseline {
+    pub responses: Responses,
+    /// The traffic of the app's routes just before the update. It stands in for the visitors of an
+    /// old release that stops at once.
+    pub earlier: Counts,
+}
+
+/// The numbers which show that the new release fails where the old release works.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Regression {
+    new: Counts,
+    old: Counts,
+    /// The status of a recent error.
+    pub status: u16,
+}
+
+impl Recent {
+    /// Adds the responses of a report, and returns all recent responses.
+    pub fn add(&mut self, now: Now, mut report: Responses) -> Responses {
+        self.gets.append(&mut report.gets);
+        self.gets.drain(..self.gets.len().saturating_sub(GETS_KEPT));
+        if report.error_status != 0 {
+            self.error_status = report.error_status;
+        }
+        if visits(&report).requests > 0 {
+            self.reports.push_back((now.mono_ns, report));
+        }
+
+        let mut sum = Responses {
+            gets: self.gets.clone(),
+            error_status: self.error_status,
+            ..Responses::default()
+        };
+        let mut used = 0;
+        for (time_ns, report) in self.reports.iter().rev() {
+            if now.since(*time_ns) > VISIT_AGE_MAX || visits(&sum).requests >= VISITS_KEPT {
+                break;
+            }
+            for (path, counts) in &report.visits {
+                sum.visits.entry(*path).or_default().merge(*counts);
+            }
+            used += 1;
+        }
+
+        self.reports.drain(..self.reports.len() - used);
+        sum
+    }
+}
+
+impl Baseline {
+    pub fn is_known(&self) -> bool {
+        !self.responses.gets.is_empty()
+    }
+
+    /// Returns whether the route's path and the visitors' requests work. A new leader needs these
+    /// facts, but not the latest numbers.
+    pub fn outline(&self) -> [Option<bool>; 2] {
+        [route_path(&self.responses), without_worst_path(&self.responses)]
+            .map(|counts| (counts.requests > 0).then(|| working(counts).is_some()))
+    }
+
+    /// Returns false if the verdict on `new` depends on a `GET` that has not been answered yet.
+    pub fn can_judge(&self, new: &Responses) -> bool {
+        !new.gets.is_empty() && (self.is_known() || !route_path(new).mostly_fail())
+    }
+
+    /// Returns the responses to a `selection` of the old release's visitors, if they are good.
+    fn served(&self, selection: Counts) -> Option<Counts> {
+        // The route's path shows a fault that has begun just before the update.
+        let is_unvisited =
+            self.responses.visits.is_empty() && !route_path(&self.responses).mostly_fail();
+        working(if is_unvisited { self.earlier } else { selection })
+    }
+}
+
+impl Regression {
+    pub fn find(new: &Responses, baseline: &Baseline) -> Option<Regression> {
+        let old = &baseline.responses;
+        let between = |new_counts, old_counts: Option<Counts>| {
+            let old = old_counts.filter(|_| nearly_all_fail(new_counts))?;
+            Some(Regression { new: new_counts, old, status: new.error_status })
+        };
+        let on_route_path = between(route_path(new), working(route_path(old)));
+
+        let others = without_worst_path(new);
+        if others.requests >= VISITS_MIN {
+            let on_all_paths = between(visits(new), baseline.served(without_worst_path(old)));
+            return on_all_paths.or(on_route_path).filter(|_| nearly_all_fail(others));
+        }
+
+        // One broken path is a broken release only if nothing else is known to work.
+        let has_success =
+            others.errors < others.requests || new.gets.iter().any(|status| *status < 400);
+        let only_path = worst_path(new).filter(|(_, counts)| counts.requests >= VISITS_MIN);
+        let on_only_path = only_path.filter(|_| !has_success).and_then(|(path, counts)| {
+            between(counts, baseline.served(old.visits.get(&path).copied().unwrap_or_default()))
+        });
+        on_route_path.or(on_only_path)
+    }
+}
+
+impl fmt::Display for Regression {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Regression { new, old, status } = self;
+        write!(
+            formatter,
+            "the new release answered {} of {} recent requests with errors such as {status}, and \
+             the old release {} of {}",
+            new.errors, new.requests, old.errors, old.requests
+        )
+    }
+}
+
+fn nearly_all_fail(counts: Counts) -> bool {
+    counts.error_share().is_some_and(|share| share >= NEARLY_ALL)
+}
+
+/// Returns `counts` if most of those requests have succeeded.
+fn working(counts: Counts) -> Option<Counts> {
+    (counts.error_share()? < 0.5).then_some(counts)
+}
+
+fn visits(responses: &Responses) -> Counts {
+    responses.visits.values().copied().sum()
+}
+
+/// Returns the responses to the routers' and the visitors' requests for the route's own path.
+fn route_path(responses: &Responses) -> Counts {
+    let gets = responses.gets.iter().map(|status| Counts::of(*status, 1));
+    gets.chain(responses.visits.get(&Responses::ROUTE_PATH).copied()).sum()
+}
+
+/// Returns the path with the most errors, among the paths that mostly fail.
+fn worst_path(responses: &Responses) -> Option<(u8, Counts)> {
+    let paths = responses.visits.iter().map(|(path, counts)| (*path, *counts));
+    paths.filter(|(_, counts)| counts.mostly_fail()).max_by_key(|(_, counts)| counts.errors)
+}
+
+fn without_worst_path(responses: &Responses) -> Counts {
+    let worst = worst_path(responses).map(|(path, _)| path);
+    let others = responses.visits.iter().filter(|(path, _)| Some(**path) != worst);
+    others.map(|(_, counts)| *counts).sum()
+}

@@ -1,0 +1,305 @@
+//! Judges an update by the responses that the routers see.
+//!
+//! The instances of the new release become available only while its verdict is good. Everything
+//! that waits for available instances thus waits for the verdict: the stop of old instances, the
+//! promotion of canaries, and the success of the release.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use mezzo_apps_model::App;
+use mezzo_apps_model::routing::{Counts, Responses, Sample};
+use serde::{Deserialize, Serialize};
+
+use super::instances::Instances;
+use super::regression::{Baseline, Recent, Regression};
+use super::releases::Releases;
+use super::target::Mark;
+use crate::context::Context;
+use crate::instance::Phase;
+use crate::timers::{AppTimer, Timer};
+use crate::{Effect, Instance, InstanceId};
+
+/// Time for which a regression must last.
+const PATIENCE: Duration = Duration::from_secs(10);
+/// The same time for 502, 503 and 504, with which servers answer while they warm up.
+const WARM_UP_PATIENCE: Duration = Duration::from_secs(30);
+/// Maximum time for which the old instances stay to answer their first `GET`.
+const BASELINE_WAIT_MAX: Duration = Duration::from_secs(2);
+/// Time without news of the new release after which the verdict is final. It exceeds the time that
+/// a router waits for a response.
+const SILENCE_MAX: Duration = Duration::from_secs(10);
+
+/// The check of one release, from its beginning until it has worked or another release follows.
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct ResponseCheck {
+    baseline: Baseline,
+    /// The reason why the release has failed.
+    failure: Option<String>,
+    /// Set while the routers compare the releases. A new leader compares them anew.
+    #[serde(skip)]
+    comparison: Option<Comparison>,
+    /// The instances that have been ready for `minHealthyTime`, and wait for the verdict.
+    #[serde(skip)]
+    waiting: BTreeSet<InstanceId>,
+}
+
+#[derive(Default)]
+struct Comparison {
+    old: Recent,
+    new: Recent,
+    verdict: Verdict,
+    awaits_baseline: bool,
+    /// True if no router was going to answer when the comparison began.
+    lacks_routers: bool,
+    /// True while an instance of the new release gets requests.
+    is_serving: bool,
+}
+
+#[derive(Clone, Copy, Default)]
+enum Verdict {
+    #[default]
+    Pending,
+    Good,
+    Bad {
+        since_ns: u64,
+        regression: Regression,
+    },
+}
+
+impl ResponseCheck {
+    /// Returns whether the newest release should be judged. A rollback never is.
+    pub fn applies_to(releases: &Releases) -> bool {
+        releases.is_update() && !releases.is_rollback() && is_checked(releases.newest())
+    }
+
+    /// Ends the check of a release that another release replaces. Returns a check with the same
+    /// baseline, because the instances of the stable release may be gone.
+    pub fn pass_on(mut self, instances: &Instances, cx: &mut Context) -> ResponseCheck {
+        self.stop_comparing(instances, cx);
+        for instance in self.waiting.iter().filter_map(|id| instances.get(id)) {
+            instances.set_timer(instance, cx);
+        }
+        ResponseCheck { baseline: self.baseline, ..ResponseCheck::default() }
+    }
+
+    /// Follows the changes of the workload. `is_deploying` is true if a deployment waits for it.
+    pub fn review(
+        &mut self,
+        is_deploying: bool,
+        releases: &Releases,
+        instances: &mut Instances,
+        cx: &mut Context,
+    ) {
+        let conditions = &releases.conditions;
+        let may_proceed = conditions.after.is_empty() && conditions.failure.is_none();
+        if !is_checked(releases.newest()) {
+            self.failure = None;
+            self.stop_comparing(instances, cx);
+        } else if !is_deploying || !may_proceed || releases.is_proven() || self.failure.is_some() {
+            self.stop_comparing(instances, cx);
+        } else if self.comparison.is_none() {
+            self.start_comparing(releases, instances, cx);
+        }
+
+        if let Some(comparison) = &mut self.comparison {
+            comparison.review(instances, cx);
+        }
+        if !self.withholds_approval() {
+            for id in std::mem::take(&mut self.waiting) {
+                if instances.get(&id).is_some_and(|instance| instance.phase() == Phase::Ready) {
+                    instances.make_available(&id, cx);
+                }
+            }
+        }
+    }
+
+    fn start_comparing(&mut self, releases: &Releases, instances: &Instances, cx: &mut Context) {
+        let is_stable = |instance: &Instance| releases.has_proven(&instance.app);
+        if !self.baseline.is_known() && !is_any_routed(instances, Mark::Stale, is_stable) {
+            return;
+        }
+
+        let awaits_baseline = !self.baseline.is_known();
+        self.comparison = Some(Comparison { awaits_baseline, ..Comparison::default() });
+        set_timer(instances, AppTimer::Baseline, awaits_baseline.then_some(BASELINE_WAIT_MAX), cx);
+
+        let id = &releases.newest().id;
+        cx.changed_endpoints.insert(id.clone());
+        cx.ask(Effect::ReadTraffic(id.clone()));
+    }
+
+    fn stop_comparing(&mut self, instances: &Instances, cx: &mut Context) {
+        if self.comparison.take().is_some() {
+            set_timer(instances, AppTimer::Baseline, None, cx);
+            set_timer(instances, AppTimer::Verdict, None, cx);
+            cx.changed_endpoints.insert(instances.target().app.id.clone());
+        }
+    }
+
+    /// Takes the answer to [`Effect::ReadTraffic`].
+    pub fn set_traffic(&mut self, traffic: Option<Counts>) {
+        let Some(comparison) = &mut self.comparison else { return };
+        match traffic {
+            None => comparison.lacks_routers = true,
+            // Later traffic includes the new release.
+            Some(earlier) if !self.baseline.is_known() => self.baseline.earlier = earlier,
+            Some(_) => {}
+        }
+    }
+
+    /// Takes a router's report. Returns true if the baseline must be stored.
+    pub fn record(&mut self, sample: Sample, instances: &mut Instances, cx: &mut Context) -> bool {
+        let Some(comparison) = &mut self.comparison else { return false };
+        if sample.release != instances.target().app.config_version().unix_ms() {
+            return false;
+        }
+
+        let outline = self.baseline.outline();
+        if !sample.old.is_empty() {
+            self.baseline.responses = comparison.old.add(cx.now, sample.old);
+            comparison.awaits_baseline &= !self.baseline.is_known();
+        }
+
+        if !sample.new.is_empty() && comparison.is_serving {
+            let lasting = comparison.judge(sample.new, &self.baseline, instances, cx);
+            self.failure = self.failure.take().or(lasting.map(describe_failure));
+        }
+        self.baseline.outline() != outline
+    }
+
+    /// Ends a wait for silent routers. Their last news then decides.
+    pub fn handle_timer(&mut self, timer: AppTimer) {
+        let Some(comparison) = &mut self.comparison else { return };
+        match comparison.verdict {
+            _ if timer == AppTimer::Baseline => comparison.awaits_baseline = false,
+            Verdict::Bad { regression, .. } => self.failure = Some(describe_failure(regression)),
+            Verdict::Pending | Verdict::Good => comparison.verdict = Verdict::Good,
+        }
+    }
+
+    /// Gives a failed release another try.
+    pub fn retry(&mut self, instances: &Instances, cx: &mut Context) {
+        if self.failure.take().is_some() {
+            self.stop_comparing(instances, cx);
+        }
+    }
+
+    /// Returns true if an instance that is due to become available must first wait for the verdict.
+    pub fn delays(&mut self, instance: &Instance, instances: &Instances) -> bool {
+        let must_wait = self.withholds_approval() && instances.target().is_current(instance);
+        if must_wait {
+            self.waiting.retain(|id| instances.get(id).is_some());
+            self.waiting.insert(instance.id.clone());
+        }
+        must_wait
+    }
+
+    fn withholds_approval(&self) -> bool {
+        self.failure.is_some()
+            || self.comparison.as_ref().is_some_and(|comparison| match comparison.verdict {
+                Verdict::Pending => !comparison.lacks_routers,
+                Verdict::Good => false,
+                Verdict::Bad { .. } => true,
+            })
+    }
+
+    pub fn is_comparing(&self) -> bool {
+        self.comparison.is_some()
+    }
+
+    /// Returns whether instances wait for a verdict that is still to come.
+    pub fn is_awaited(&self) -> bool {
+        self.is_comparing() && !self.waiting.is_empty()
+    }
+
+    /// Returns whether the old instances must stay until they have answered a `GET`.
+    pub fn awaits_baseline(&self) -> bool {
+        self.comparison.as_ref().is_some_and(|own| own.awaits_baseline && !own.lacks_routers)
+    }
+
+    pub fn failure(&self) -> Option<&str> {
+        self.failure.as_deref()
+    }
+
+    /// Describes a regression that has not lasted long enough to fail the release.
+    pub fn warning(&self) -> Option<String> {
+        let Verdict::Bad { regression, .. } = self.comparison.as_ref()?.verdict else {
+            return None;
+        };
+        Some(format!("{regression}; the update fails if that lasts"))
+    }
+}
+
+impl Comparison {
+    /// Starts anew whenever the new release gets its first instance, or loses its last instance.
+    fn review(&mut self, instances: &Instances, cx: &mut Context) {
+        let is_current = |instance: &Instance| instances.target().is_current(instance);
+        let is_serving = is_any_routed(instances, Mark::Current, is_current);
+        if is_serving != self.is_serving {
+            self.is_serving = is_serving;
+            self.new = Recent::default();
+            self.verdict = Verdict::Pending;
+            set_timer(instances, AppTimer::Verdict, is_serving.then_some(SILENCE_MAX), cx);
+        }
+    }
+
+    /// Takes responses of the new release. Returns a regression that has lasted too long.
+    fn judge(
+        &mut self,
+        report: Responses,
+        baseline: &Baseline,
+        instances: &mut Instances,
+        cx: &mut Context,
+    ) -> Option<Regression> {
+        let still_fails = report.error_status != 0;
+        let recent = self.new.add(cx.now, report);
+        if !baseline.can_judge(&recent) {
+            return None;
+        }
+
+        set_timer(instances, AppTimer::Verdict, Some(SILENCE_MAX), cx);
+        let Some(regression) = Regression::find(&recent, baseline) else {
+            self.verdict = Verdict::Good;
+            return None;
+        };
+
+        let since_ns = if let Verdict::Bad { since_ns, .. } = self.verdict {
+            since_ns
+        } else {
+            withdraw_approval(instances, cx);
+            cx.now.mono_ns
+        };
+        self.verdict = Verdict::Bad { since_ns, regression };
+
+        let is_warming_up = (502..=504).contains(&regression.status);
+        let patience = if is_warming_up { WARM_UP_PATIENCE } else { PATIENCE };
+        (still_fails && cx.now.since(since_ns) >= patience).then_some(regression)
+    }
+}
+
+fn is_checked(app: &App) -> bool {
+    app.mezzo.checks_responses()
+        && app.mezzo.routes.iter().any(|route| route.protocol.has_requests())
+}
+
+fn is_any_routed(instances: &Instances, mark: Mark, selects: impl Fn(&Instance) -> bool) -> bool {
+    let mut marked = instances.marked(mark).flat_map(|key| instances.slot(key));
+    marked.any(|instance| instance.is_routed() && selects(instance))
+}
+
+/// Keeps the instances that were available before a regression from replacing old instances.
+fn withdraw_approval(instances: &mut Instances, cx: &mut Context) {
+    let target = instances.target();
+    for id in instances.ids(|instance| instance.task.available && target.is_current(instance)) {
+        instances.edit(&id, cx, |instance| instance.task.available = false);
+    }
+}
+
+fn describe_failure(regression: Regression) -> String {
+    format!("{regression}; if those errors are intended, set --check-responses=false")
+}
+
+fn set_timer(instances: &Instances, timer: AppTimer, delay: Option<Duration>, cx: &mut Context) {
+    cx.set_timer(Timer::App(instances.target().app.id.clone(), timer), delay);
+}
