@@ -71,6 +71,7 @@ pub(crate) async fn status(global: &Global) -> Result<u8, Failure> {
     findings.extend(schedulers::stayed_apps(&apps.items));
     findings.extend(schedulers::tasks_before_mounts(&apps.items));
     findings.extend(schedulers::routing(global, &frameworks, &apps.items).await);
+    findings.extend(schedulers::failing_routes(&apps.items));
     findings.extend(https);
     findings.extend(targets);
     findings.extend(MissingVersions::of_apps(&master, &definitions).await.first_finding());

@@ -6,6 +6,7 @@ mod disks;
 mod drained_agents;
 mod masters_backup;
 mod pace;
+mod routes;
 mod services;
 mod volumes;
 
@@ -26,6 +27,8 @@ use self::cluster::ClusterChecks;
 pub(crate) use self::drained_agents::DrainedAgents;
 pub(crate) use self::masters_backup::MastersBackupRecord;
 use self::pace::Pace;
+use self::routes::RouteChecks;
+pub(crate) use self::routes::route_errors;
 use self::services::ServiceChecks;
 use self::volumes::VolumeChecks;
 use crate::leader::{Handle, State};
@@ -49,6 +52,7 @@ trait Checks: Send {
 /// of agents nor a hung service scheduler delay the news of a lost machine.
 pub(crate) fn spawn(tasks: &mut JoinSet<()>, node: &Arc<Node>, leader: &Arc<Handle>) {
     tasks.spawn(repeat(ClusterChecks::new(), Arc::clone(node), Arc::clone(leader)));
+    tasks.spawn(repeat(RouteChecks::default(), Arc::clone(node), Arc::clone(leader)));
     tasks.spawn(repeat(ServiceChecks, Arc::clone(node), Arc::clone(leader)));
     tasks.spawn(repeat(VolumeChecks, Arc::clone(node), Arc::clone(leader)));
 }

@@ -13,7 +13,7 @@ const BEGIN_DELAY: Duration = Duration::from_secs(60);
 const END_DELAY: Duration = Duration::from_secs(30);
 
 /// Separates the keys of surveys from the other keys of the journal.
-const KEY_PREFIX: &str = "finding:";
+pub(crate) const KEY_PREFIX: &str = "finding:";
 
 /// Measures for how long the surveys have contradicted the journal. Only the journal knows the open
 /// problems, so a new leader needs no other state.
@@ -52,7 +52,8 @@ impl Debounce {
 
         for (path, note) in survey.faults() {
             let key = format!("{KEY_PREFIX}{path}");
-            if !open.contains(&key) && duration_of(&key) >= BEGIN_DELAY {
+            if !open.contains(&key) && (survey.has_lasted(path) || duration_of(&key) >= BEGIN_DELAY)
+            {
                 reports.push(Report::Begin { key, note: note.clone() });
             }
         }

@@ -23,6 +23,7 @@ mod problems;
 mod project_volume;
 pub mod releases;
 pub mod routers;
+pub mod routes;
 pub mod secrets;
 pub mod service_backups;
 pub mod service_scheduler;

@@ -1,6 +1,6 @@
 //! The verdicts of one run of the checks.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::iter::successors;
 
 use mezzo_journal::{Kind, Note, Subject};
@@ -24,6 +24,8 @@ pub(crate) enum Verdict {
 #[derive(Debug, Default)]
 pub struct Survey {
     verdicts: BTreeMap<String, Verdict>,
+    /// The keys of the faults whose checks know that they have lasted long enough.
+    lasting: BTreeSet<String>,
 }
 
 impl Survey {
@@ -33,6 +35,16 @@ impl Survey {
 
     pub(crate) fn fail(&mut self, key: impl Into<String>, note: Note) {
         self.verdicts.insert(key.into(), Verdict::Faulty(note));
+    }
+
+    /// Records a fault that needs no delay, because the check has measured its duration.
+    pub(crate) fn fail_at_once(&mut self, key: String, note: Note) {
+        self.lasting.insert(key.clone());
+        self.fail(key, note);
+    }
+
+    pub(crate) fn has_lasted(&self, key: &str) -> bool {
+        self.lasting.contains(key)
     }
 
     /// Makes a key unknown, unless the key has a verdict of its own.

@@ -8,7 +8,7 @@ use mezzo_apps_model::routing::RouterStatus;
 use mezzo_apps_model::{App, PathId, SAVE_ANONYMOUS_VOLUMES};
 use mezzo_apps_notifications::api::TARGETS_PATH;
 use mezzo_health::secrets::MissingVersions;
-use mezzo_health::{Check, Finding, Level, Tally, backups, https, notifications, routers};
+use mezzo_health::{Check, Finding, Level, Tally, backups, https, notifications, routers, routes};
 use mezzo_sdk::Master;
 use mezzo_sdk::v1::master::response::GetFrameworks;
 use mezzo_services_core::api::{ServiceState, ServiceStatus};
@@ -290,6 +290,14 @@ pub(super) async fn routing(
     let summarize = |statuses: &[RouterStatus]| routers::finding(statuses, joined.len());
     let path = format!("{PREFIX}/routers");
     Some(ask(global, frameworks, check, SchedulerKind::APPS, &path, summarize).await.finding)
+}
+
+/// Names the routes whose requests fail, although their apps have ready instances.
+pub(super) fn failing_routes(statuses: &[AppStatus]) -> Option<Finding> {
+    let failing = statuses.iter().filter_map(|it| Some((&it.app.id, it.route_warning.as_ref()?)));
+    let (first, _) = failing.clone().next()?;
+    let message = join_problems(failing.map(|(id, warning)| format!("{id}: {warning}")).collect())?;
+    Some(routes::CHECK.error(message, format!("see `mezzo app logs {first}` and `mezzo routes`")))
 }
 
 /// Warns of the first service whose version of a secret is gone.

@@ -585,7 +585,7 @@ pub struct AppStatus {
     #[serde(default)]
     #[cfg_attr(test, ts(as = "Option<_>", optional))]
     pub routes: Vec<AppRoute>,
-    /// One sentence about a route whose clients fail on all routers, although an instance is ready.
+    /// One sentence about a route whose clients mostly fail, although an instance is ready.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, ts(optional))]
     pub route_warning: Option<String>,

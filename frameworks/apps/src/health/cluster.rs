@@ -1,4 +1,4 @@
-//! Surveys everything but volumes and services. No check lists tasks or calls an agent.
+//! Surveys everything but routes, volumes and services. No check lists tasks or calls an agent.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

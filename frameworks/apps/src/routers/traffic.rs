@@ -84,11 +84,11 @@ impl Counters {
         }
     }
 
-    pub(super) fn routes_of(&self, app: &PathId) -> &[RouteKey] {
+    pub(crate) fn routes_of(&self, app: &PathId) -> &[RouteKey] {
         self.by_app.get(app).map_or(&[], Vec::as_slice)
     }
 
-    pub(super) fn apps_of(&self, key: &RouteKey) -> impl Iterator<Item = &PathId> {
+    pub(crate) fn apps_of(&self, key: &RouteKey) -> impl Iterator<Item = &PathId> {
         self.by_route.get(key).into_iter().flat_map(|counter| &counter.apps)
     }
 
@@ -100,6 +100,11 @@ impl Counters {
         let keys = BTreeSet::from_iter(self.routes_of(app));
         let routes = keys.into_iter().filter_map(|key| Some(&self.by_route.get(key)?.history));
         History::sum(now - self.started_at.unwrap_or(now), routes)
+    }
+
+    pub(crate) fn route_history(&self, now: Instant, key: &RouteKey) -> TrafficHistory {
+        let history = self.by_route.get(key).map(|counter| &counter.history);
+        History::sum(now - self.started_at.unwrap_or(now), history)
     }
 
     /// Returns the last seconds of traffic on an app's HTTP routes.

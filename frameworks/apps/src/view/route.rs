@@ -15,6 +15,7 @@ use tokio::time::Instant;
 
 use crate::embedded_router::moved_ports;
 use crate::endpoints;
+use crate::health::route_errors;
 use crate::leader::State;
 use crate::routers::{https_obstacle, passthrough_obstacle};
 
@@ -128,15 +129,27 @@ impl RouteView<'_> {
         routes.collect()
     }
 
-    /// Returns a sentence about the first route whose clients fail on all routers, although the
-    /// app has a ready instance.
+    /// Returns a sentence about a route whose clients fail, although the app has a ready instance.
     pub(crate) fn warning(&self, id: &PathId) -> Option<String> {
         let core = &self.state.core;
-        let (route, cause) = (core.catalog().published_routes(id))
+        let errors = || route_errors(self.state, core.catalog().app(id)?);
+        self.outage(id).or_else(errors).filter(|_| core.ready_count(id) > 0)
+    }
+
+    /// Returns whether the check of the routers reports the cause of an app's errors.
+    pub(crate) fn blames_routers(&self, id: &PathId) -> bool {
+        let mut overloads = self.routers.iter().flat_map(|status| &status.overloads);
+        overloads.any(|overload| overload.app.as_ref().is_none_or(|app| *app == id.into()))
+            || self.outage(id).is_some()
+    }
+
+    /// Describes the first route of an app that no router can serve.
+    fn outage(&self, id: &PathId) -> Option<String> {
+        let (route, cause) = (self.state.core.catalog().published_routes(id))
             .find_map(|route| Some((route, self.cause_of_outage(id, route)?)))?;
 
         let url = self.status(route, self.certificate(route), Vec::new()).url;
-        (core.ready_count(id) > 0).then(|| format!("requests to {url} fail, because {cause}"))
+        Some(format!("requests to {url} fail, because {cause}"))
     }
 
     /// Returns the routes of these apps with their backends and their traffic. A shared route
