@@ -4,3 +4,4 @@ mod cluster_checks;
 mod outages;
 mod prometheus;
 mod receivers;
+mod routes;

@@ -7,6 +7,7 @@ mod logs;
 mod ports;
 mod problems;
 mod projects;
+mod responses;
 mod restore;
 mod routes;
 mod sleep;

@@ -11,6 +11,7 @@ use mezzo_apps_core::{
 };
 use mezzo_apps_model::api::{DeploymentState, Progress, StartRun};
 use mezzo_apps_model::backup::{Operation, Phase};
+use mezzo_apps_model::routing::Counts;
 use mezzo_apps_model::{Definitions, Parser, PathId, Seconds, Settings, VolumeKey};
 use mezzo_proto::v1::TaskState;
 use mezzo_proto::v1::scheduler::Call;
@@ -78,6 +79,8 @@ pub struct World {
     pub disks: Disks,
     pub steps: Steps,
     pub load: Load,
+    /// The latest traffic of each app; `None` without routers.
+    pub traffic: Option<Counts>,
     pub registry: Registry,
     pub images: ImageStores,
     pub site: Site,
@@ -119,6 +122,7 @@ impl World {
             disks: Disks::default(),
             steps: Steps::default(),
             load: Load::default(),
+            traffic: None,
             registry: Registry::default(),
             images: ImageStores::default(),
             site: Site::default(),
@@ -644,7 +648,7 @@ impl World {
                 let load = self.load.read_requests(&self.cluster);
                 self.deliver(Input::Requests(app, load));
             }
-            Effect::ReadTraffic(app) => self.deliver(Input::Traffic(app, None)),
+            Effect::ReadTraffic(app) => self.deliver(Input::Traffic(app, self.traffic)),
             Effect::ReadUsage(_) => {
                 let routed = self.checker.published.get("/web").cloned().unwrap_or_default();
                 let usage = self.load.read_usage(&self.cluster, &routed);
