@@ -449,6 +449,10 @@ impl Containerizer {
         ImagePreparer::new(self.images().clone(), self.shared.config.secrets.clone())
     }
 
+    pub fn volume_watches(&self) -> &Arc<crate::volumes::VolumeWatches> {
+        &self.shared.volume_watches
+    }
+
     pub fn fetches(&self) -> &Fetches {
         self.shared.fetcher.fetches()
     }

@@ -84,6 +84,7 @@ pub(crate) async fn launch(
     cancellation: CancellationToken,
 ) -> Result<SentRequest, LaunchError> {
     let spec = Arc::new(spec);
+    shared.volume_watches.add(&spec);
     let launch = Arc::new(validate_and_attach(&shared, &spec, output, &cancellation).await?);
     let ticket = unless_cancelled(&cancellation, wait_for_pauses(&shared, &spec)).await?;
     admit_to_disks(&shared, &spec, &launch).await?;
@@ -153,6 +154,8 @@ async fn validate_and_attach(
     };
     let images =
         unless_cancelled(cancellation, pull::pull_images(&services, spec, &request)).await??;
+    let seed_images =
+        unless_cancelled(cancellation, pull::pull_seeds(&services, spec, &request)).await?;
 
     let join = Box::pin(parent::join(shared, spec, &mut request));
     let (parent, network) = unless_cancelled(cancellation, join).await??;
@@ -182,6 +185,7 @@ async fn validate_and_attach(
         is_revocable: spec.is_revocable(),
         request,
         images,
+        seed_images,
         network,
         parent,
         plugin_variables,
@@ -228,6 +232,9 @@ async fn isolate_and_start(
     }
     let isolated = isolated?;
     let user_namespace = user_namespace?;
+
+    let parent = launch.parent.as_ref().map(|parent| &*parent.container);
+    shared.volume_watches.begin(&shared.config.work_dir, &spec, &launch.request, parent);
 
     let pause = shared.pauses.begin(&spec, &launch.request, &shared.containers, &shared.disks);
     let pause = unless_cancelled(&cancellation, pause).await?;

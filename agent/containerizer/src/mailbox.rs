@@ -99,6 +99,11 @@ impl Mailboxes {
         self.0.lock().by_container.get(id).map(|(_, token)| token.clone())
     }
 
+    /// Returns whether a container has yet to be destroyed.
+    pub(crate) fn contains(&self, id: &ContainerId) -> bool {
+        self.destroy_requested(id).is_some()
+    }
+
     pub(crate) fn remove(&self, id: &ContainerId) {
         self.0.lock().by_container.remove(id);
     }

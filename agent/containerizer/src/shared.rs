@@ -41,7 +41,7 @@ use crate::problems::Problems;
 use crate::provisioner::Provisioner;
 use crate::sandbox::{SANDBOXES, Sandboxes};
 use crate::visibility::{create_top_directory, unfetchable_paths};
-use crate::volumes::{ExternalVolumes, VolumeRoot};
+use crate::volumes::{ExternalVolumes, VolumeRoot, VolumeWatches};
 use crate::{ContainerizerConfig, StartError, blocking};
 
 /// Subdirectory of the runtime directory with one file per container, in which the container's init
@@ -85,6 +85,7 @@ pub(crate) struct Shared {
     pub(crate) user_namespaces: Arc<UserNamespaces>,
     pub(crate) networks: ContainerNetworks,
     pub(crate) external_volumes: Arc<ExternalVolumes>,
+    pub(crate) volume_watches: Arc<VolumeWatches>,
     pub(crate) problems: Problems,
     pub(crate) checks: Arc<Checks>,
     pub(crate) exec_permits: FrameworkPermits,
@@ -178,6 +179,7 @@ impl Shared {
                 &config.work_dir,
                 config.volume_drivers.clone(),
             )?,
+            volume_watches: Arc::new(VolumeWatches::new(mailboxes.clone())),
             launch_limits: LaunchLimits::default(),
             exec_permits: FrameworkPermits::new(EXECS_PER_ROLE),
             destroy_permits: Semaphore::new(DESTROYS_AT_ONCE),

@@ -18,11 +18,13 @@
 //! - `disks`: the checks that these paths exist, and that other users cannot redirect them;
 //! - `link`: a task's volumes in its sandbox;
 //! - `views`: the volumes that tasks mount without holding them;
+//! - `watches`, `baseline`: the changes in a task's volumes since its start;
 //! - `parent`, `posix_acl`: the directories that the tasks of a pod share;
 //! - `named`, `host_paths`, `external`: volumes that are not resources;
 //! - `visible`: the volumes that a container sees; `live_mount`: mounts a volume into a running
 //!   container.
 
+mod baseline;
 mod disks;
 mod external;
 mod host_paths;
@@ -35,6 +37,7 @@ mod remover;
 mod subdirectory;
 mod views;
 mod visible;
+mod watches;
 
 use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, File};
@@ -63,9 +66,10 @@ pub(crate) use self::named::{NAMED, fill_named, list_named, open_named};
 pub(crate) use self::parent::{share_directory, share_volume};
 use self::remover::Remover;
 pub(crate) use self::subdirectory::create_subdirectory;
-pub(crate) use self::views::{FileKind, View, ViewedVolume};
+pub(crate) use self::views::{FileKind, Seed, View, ViewedVolume};
 pub(crate) use self::visible::Visibility;
 pub use self::visible::VolumeRoot;
+pub use self::watches::VolumeWatches;
 use crate::sandbox::remove_tree;
 
 /// Longest name of a directory on Linux's file systems, in bytes.

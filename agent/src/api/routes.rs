@@ -91,7 +91,8 @@ pub(crate) async fn router(context: Context) -> Result<axum::Router, RoutesError
         routes = routes.add_service(SessionsServer::new(containers));
     }
     if let Some(volumes) = context.volumes.clone().map(VolumesServer::new) {
-        routes = routes.add_service(volumes.max_decoding_message_size(SMALL_MESSAGE_BYTES));
+        routes = routes
+            .add_service(volumes.max_decoding_message_size(super::volumes::REQUEST_BYTES_MAX));
     }
 
     Ok(grpc_router(routes).fallback_service(axum::routing::any(dispatch).with_state(context)))

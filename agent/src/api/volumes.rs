@@ -1,11 +1,11 @@
-//! The gRPC service that lists volumes and removes named volumes.
+//! The gRPC service that lists and examines volumes, and removes named volumes.
 
 use std::sync::Arc;
 
 use http::StatusCode;
-use mezzo_access::{AuditGuard, Caller};
+use mezzo_access::{AuditGuard, Caller, SchedulerKind};
 use mezzo_agent_containerizer::disks::{Disks, NamedVolumeError, VolumeUsage};
-use mezzo_agent_containerizer::volumes::Volumes;
+use mezzo_agent_containerizer::volumes::{VolumeWatches, Volumes};
 use mezzo_authorization::Action;
 use mezzo_proto::v1::agent::{
     ExamineVolumesRequest, ListVolumesRequest, ListVolumesResponse, RemoveVolumeRequest,
@@ -18,6 +18,9 @@ use super::delivered_files::DeliveredFiles;
 use super::encoding::HttpError;
 use super::operator_grpc::http_error_status;
 
+/// Maximum size of a request, which suffices for hundreds of task ids.
+pub(super) const REQUEST_BYTES_MAX: usize = 128 << 10;
+
 #[derive(Clone, Debug)]
 pub(crate) struct VolumeApi {
     disks: Arc<Disks>,
@@ -25,12 +28,17 @@ pub(crate) struct VolumeApi {
     /// threads.
     storage: Arc<Mutex<Arc<Volumes>>>,
     delivered_files: DeliveredFiles,
+    watches: Arc<VolumeWatches>,
 }
 
 impl VolumeApi {
-    pub(crate) fn new(disks: Arc<Disks>, storage: Arc<Volumes>) -> Self {
+    pub(crate) fn new(
+        disks: Arc<Disks>,
+        storage: Arc<Volumes>,
+        watches: Arc<VolumeWatches>,
+    ) -> Self {
         let delivered_files = DeliveredFiles::new(Arc::clone(&storage));
-        VolumeApi { disks, delivered_files, storage: Arc::new(Mutex::new(storage)) }
+        VolumeApi { disks, delivered_files, watches, storage: Arc::new(Mutex::new(storage)) }
     }
 
     async fn remove_named(
@@ -99,8 +107,17 @@ impl volumes_server::Volumes for VolumeApi {
 
     async fn examine(
         &self,
-        _: Request<ExamineVolumesRequest>,
+        request: Request<ExamineVolumesRequest>,
     ) -> Result<Response<VolumeChanges>, Status> {
-        Err(Status::unimplemented("this agent does not watch volumes"))
+        // The answer names files. The app scheduler has no permission for any sandbox.
+        let caller = Caller::of(request.extensions());
+        if caller.name() != Some(SchedulerKind::APPS.name) {
+            let allowed = caller.check_all(Action::AccessSandboxes);
+            allowed.map_err(|denied| http_error_status(denied.into()))?;
+        }
+
+        let ExamineVolumesRequest { framework_id, task_ids } = request.into_inner();
+        let changes = self.watches.examine(&framework_id, &task_ids).await;
+        changes.map(Response::new).map_err(|error| Status::internal(error.to_string()))
     }
 }

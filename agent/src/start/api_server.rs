@@ -69,7 +69,11 @@ impl ApiServer {
             images: containers.images().clone(),
             kept: KeptImages::new(containers.images().clone()),
             plugins: prepared.plugin_monitor.clone(),
-            volumes: Some(VolumeApi::new(Arc::clone(containers.disks()), volumes.storage())),
+            volumes: Some(VolumeApi::new(
+                Arc::clone(containers.disks()),
+                volumes.storage(),
+                Arc::clone(containers.volume_watches()),
+            )),
             executors,
             serves_v0: flags.access.serves_v0(access.tokens.is_some(), access.acceptor.is_some()),
             tokens: access.tokens.clone(),

@@ -742,6 +742,7 @@ fn agent_grpc_rows(fixture: &Fixture, subscribe: &[u8]) -> Vec<String> {
         ("mezzo.v1.Plugins/List", framed(&())),
         ("mezzo.v1.agent.Volumes/List", framed(&())),
         ("mezzo.v1.agent.Volumes/Remove", framed(&())),
+        ("mezzo.v1.agent.Volumes/Examine", framed(&())),
     ] {
         rows.push(fixture.row_at(
             address,

@@ -13,7 +13,8 @@ use mezzo_agent_images::{DirectoryCopy, Image};
 use mezzo_agent_launcher::SECRETS;
 use mezzo_agent_sys::FileAccess;
 use mezzo_types::{
-    ContainerRequest, TmpfsRequest, ViewRequest, VolumeRequest, VolumeSource, is_time_zone_file,
+    ContainerRequest, SeedRequest, TmpfsRequest, ViewRequest, VolumeRequest, VolumeSource,
+    is_time_zone_file,
 };
 use tokio_util::sync::CancellationToken;
 
@@ -27,7 +28,7 @@ use crate::provisioner::Provisioner;
 use crate::sandbox::{FileOwner, Sandbox};
 use crate::visibility::private_paths;
 use crate::volumes::{
-    self, FileKind, HostPath, HostPathError, PersistentVolume, View, ViewedVolume,
+    self, FileKind, HostPath, HostPathError, PersistentVolume, Seed, View, ViewedVolume,
 };
 use crate::{Container, ContainerizerConfig};
 
@@ -86,6 +87,8 @@ pub(super) struct Sources<'a> {
     /// The images of those volumes whose source is an image, in the order in which the request
     /// lists the volumes.
     pub(super) images: &'a [Image],
+    /// The images of [`ContainerRequest::seeds`], or the reasons why they are missing.
+    pub(super) seed_images: &'a [Result<Image, String>],
     /// The paths on the host of the external volumes, in the same order.
     pub(super) external_paths: &'a [PathBuf],
     pub(super) persistent_volumes: &'a [PersistentVolume],
@@ -202,6 +205,12 @@ impl Sources<'_> {
         let map_id = |id| self.host_id(id);
         let is_cancelled = || self.cancellation.is_cancelled();
         let root = FileOwner { uid: map_id(0), gid: map_id(0) };
+        let directory = |image, path| DirectoryCopy {
+            layers: self.layers(image),
+            source: Path::new::<String>(path),
+            map_id: &map_id,
+            is_cancelled: &is_cancelled,
+        };
 
         let mut all = Vec::from_iter(self.data_views());
         all.sort_by_key(|(_, view)| &view.persistence_id);
@@ -210,22 +219,34 @@ impl Sources<'_> {
                 request,
                 writer: (!volume.read_only).then_some(self.owner),
                 covered: match self.image {
-                    Some(image) if volume.target.starts_with('/') => Some(DirectoryCopy {
-                        layers: self.layers(image),
-                        source: Path::new(&volume.target),
-                        map_id: &map_id,
-                        is_cancelled: &is_cancelled,
-                    }),
+                    Some(image) if volume.target.starts_with('/') => {
+                        Some(directory(image, &volume.target))
+                    }
                     _ => None,
                 },
             });
 
             let (VolumeRequest { target, .. }, first) = of_volume[0];
+            let mut seeds = Vec::new();
+            let pulled = self.request.seeds().zip(self.seed_images);
+            for ((_, seed), image) in
+                pulled.filter(|((view, _), _)| view.persistence_id == first.persistence_id)
+            {
+                let SeedRequest { user, path, subpath, .. } = seed;
+                match image {
+                    Ok(image) => seeds.push(Seed { user, subpath, files: directory(image, path) }),
+                    Err(cause) => logs::warn(
+                        self.sandbox,
+                        &format!("'{target}' lacks the files of {user} until that starts: {cause}"),
+                    ),
+                }
+            }
+
             let writers =
                 || self.disks.other_writers(&self.spec.container_id, &first.persistence_id);
             let outcome = self
                 .viewed_volume(first)
-                .and_then(|volume| Ok(volume.prepare(views.collect(), root, writers)?))
+                .and_then(|volume| Ok(volume.prepare(views.collect(), &seeds, root, writers)?))
                 .map_err(|source| MountError { target: target.clone(), source })?;
             if let Some(warning) = outcome.warning(target) {
                 logs::warn(self.sandbox, &warning);

@@ -51,6 +51,8 @@ pub(super) struct ValidatedLaunch {
     pub(super) request: ContainerRequest,
     /// The images in the order of [`ContainerRequest::images`].
     pub(super) images: Vec<Image>,
+    /// The images of [`ContainerRequest::seeds`], or the reasons why they are missing.
+    pub(super) seed_images: Vec<Result<Image, String>>,
     /// The paths on the host of [`ContainerRequest::external_volumes`].
     pub(super) external_paths: Vec<PathBuf>,
     /// `None` on the host's network.
@@ -372,6 +374,7 @@ fn add_file_systems(
     let sources = Sources {
         disks: services.disks,
         external_paths: &launch.external_paths,
+        seed_images: &launch.seed_images,
         parent: launch.parent.as_ref().map(|parent| &*parent.container),
         config,
         provisioner,

@@ -4,7 +4,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use futures::future::try_join_all;
+use futures::future::{join_all, try_join_all};
 use mezzo_agent_container::{ContainerEvent, ContainerSpec, HOST_ID_OF_ROOT, LaunchStage};
 use mezzo_agent_fetcher::Fetcher;
 use mezzo_agent_images::{Image, Images, Progress, PullError, PullRequest, Reference};
@@ -61,6 +61,19 @@ pub(super) async fn pull_images(
             .await;
     }
     Ok(images)
+}
+
+/// Returns the images of [`ContainerRequest::seeds`]. The broken image of another service must not
+/// fail this launch, so each image has its own result.
+pub(super) async fn pull_seeds(
+    services: &Services<'_>,
+    spec: &Arc<ContainerSpec>,
+    request: &ContainerRequest,
+) -> Vec<Result<Image, String>> {
+    let pulls =
+        Vec::from_iter(request.seeds().map(|(_, seed)| pull(services, spec, &seed.image, false)));
+    let results = join_all(pulls).await.into_iter();
+    results.map(|result| result.map_err(|error| error.message)).collect()
 }
 
 /// Pulls an image. If the registry does not deliver it, a Docker container tries a login among its

@@ -145,8 +145,11 @@ pub(super) fn set_owner(volume: &Path, shared: bool, owner: FileOwner) -> io::Re
     let directory = File::from(open(volume, flags, Mode::empty())?);
     // Do not change the volume's owner if the task runs as root, because root has access anyway.
     // Also do not change it if the volume is shared and already belongs to a non-root user.
-    let has_owner = shared && directory.metadata()?.uid() != 0;
-    if owner.uid == 0 || has_owner {
+    let metadata = directory.metadata()?;
+    let has_owner = shared && metadata.uid() != 0;
+    // A needless call would look like a change of the volume.
+    let is_owned = (metadata.uid(), metadata.gid()) == (owner.uid, owner.gid);
+    if owner.uid == 0 || has_owner || is_owned {
         return Ok(());
     }
     fchown(&directory, Some(owner.uid), Some(owner.gid))

@@ -3,7 +3,7 @@
 //! | in the volume | content |
 //! |---|---|
 //! | `_data` | the files that views show |
-//! | `.staging` | unfinished and `displaced` files, and the `manifest` of the delivered files |
+//! | `.staging` | unfinished and `displaced` files, the `manifest`, and the records of the `filling` |
 //! | `_replaced` | the changed files that a `delivery` has replaced |
 //!
 //! This code runs as root while tasks change `_data`. A task that holds the volume or has a whole
@@ -14,6 +14,7 @@
 
 mod delivery;
 mod displaced;
+mod filling;
 mod inode;
 mod manifest;
 mod staging;
@@ -31,6 +32,8 @@ use mezzo_types::{DeliveryRequest, ViewRequest};
 
 use self::delivery::{Delivery, DeliveryOutcome};
 use self::displaced::Displaced;
+pub(crate) use self::filling::Seed;
+use self::filling::{Filling, MountKey};
 use self::inode::{Inode, Lookup, Ownership};
 use self::manifest::{Manifest, sha256};
 pub(crate) use self::staging::FileKind;
@@ -82,6 +85,12 @@ pub(crate) struct View<'a> {
 impl View<'_> {
     fn subpath(&self) -> &Path {
         Path::new(&self.request.subpath)
+    }
+
+    /// Returns the image's directory, if the view asks for its files.
+    fn image_files(&self) -> Option<DirectoryCopy<'_>> {
+        let covered = self.covered.as_ref().filter(|_| self.request.copy_image)?;
+        Some(DirectoryCopy { layers: covered.layers.clone(), ..*covered })
     }
 
     /// Returns the kind of file to create if the subpath is missing.
@@ -136,12 +145,14 @@ impl ViewedVolume {
         Ok(ViewedVolume { directory: Inode::of_trusted(&path)?, path })
     }
 
-    /// Creates and fills the sources of all `views` that one container has of this volume. `root`
-    /// is the container's root, which owns new files until another user needs them.
-    /// `other_writers` lists the other containers that can write to the volume.
+    /// Creates and fills the sources of all `views` that one container has of this volume. The
+    /// files of the `seeds` come first. `root` is the container's root, which owns new files until
+    /// another user needs them. `other_writers` lists the other containers that can write to the
+    /// volume.
     pub(crate) fn prepare(
         &self,
         mut views: Vec<View<'_>>,
+        seeds: &[Seed<'_>],
         root: FileOwner,
         other_writers: impl FnOnce() -> BTreeSet<String>,
     ) -> Result<DeliveryOutcome, ViewError> {
@@ -163,25 +174,21 @@ impl ViewedVolume {
             .transpose()?;
         views.retain(|view| !shows_replaced(view));
         let begin = |(displaced, request)| Delivery::begin(displaced, &data, &staging, request);
-        let mut delivery = displaced.as_ref().zip(request).map(begin).transpose()?;
+        let delivery = displaced.as_ref().zip(request).map(begin).transpose()?;
 
         // Parents come first, because a subdirectory would end their first use.
         views.sort_by_key(|view| view.request.subpath.len());
-        if request.is_none() {
-            check_first_use(&data, &views)?;
-        }
+        let Some(mut delivery) = delivery else {
+            fill_from_images(&staging, &data, &views, seeds, root)?;
+            return Ok(DeliveryOutcome::Delivered);
+        };
+
         for view in views.iter().filter(|view| view.kind(request) == FileKind::Directory) {
-            if let Some(delivery) = &mut delivery {
-                delivery.record_directory(&view.request.subpath)?;
-            }
+            delivery.record_directory(&view.request.subpath)?;
             let source = staging.open_or_create(&data, view.subpath(), FileKind::Directory)?;
             adopt_if_unused(&source, view, root)?;
-            if request.is_none() {
-                copy_image(&source, view, &staging)?;
-            }
         }
 
-        let Some(mut delivery) = delivery else { return Ok(DeliveryOutcome::Delivered) };
         let outcome = delivery.run()?;
         for view in &views {
             let kind = view.kind(request);
@@ -285,6 +292,89 @@ fn locate(subpath: &Path) -> (&'static str, &Path) {
     subpath.strip_prefix(REPLACED_SUBPATH).map_or((DATA, subpath), |rest| (REPLACED, rest))
 }
 
+/// Returns the path of a view's source in the volume's directory.
+pub(super) fn source_path(view: &ViewRequest) -> PathBuf {
+    if view.whole {
+        return PathBuf::new();
+    }
+    let (top, subpath) = locate(Path::new(&view.subpath));
+    Path::new(top).join(subpath)
+}
+
+/// Creates the sources of the views of a volume without a delivery, and copies the images' files.
+fn fill_from_images(
+    staging: &Staging,
+    data: &Inode,
+    views: &[View<'_>],
+    seeds: &[Seed<'_>],
+    root: FileOwner,
+) -> Result<(), ViewError> {
+    let names_users = !seeds.is_empty() || views.iter().any(|view| view.request.user.is_some());
+    let mut filling = Filling::open(staging, data, root, names_users)?;
+    if let Some(filling) = &mut filling {
+        for seed in seeds {
+            filling.sow(seed)?;
+        }
+    }
+
+    check_first_use(data, views)?;
+    for view in views {
+        let source = staging.open_or_create(data, view.subpath(), FileKind::Directory)?;
+        adopt_if_unused(&source, view, root)?;
+        match &mut filling {
+            Some(filling) => join(filling, &source, view, root)?,
+            None => copy_image(&source, view, staging)?,
+        }
+    }
+
+    if let Some(filling) = filling {
+        filling.close();
+    }
+    Ok(())
+}
+
+/// Gives a view the files and the owner that it would have got as the volume's first view.
+fn join(
+    filling: &mut Filling<'_>,
+    source: &Inode,
+    view: &View<'_>,
+    root: FileOwner,
+) -> Result<(), ViewError> {
+    let ViewRequest { user, subpath, .. } = view.request;
+    if let Some(user) = user {
+        let target = view.covered.as_ref().map_or(Path::new(""), |covered| covered.source);
+        if filling.note_launch(MountKey::new(user, target, subpath)) {
+            adopt_for_writer(source, view, root)?;
+        }
+        if let Some(files) = view.image_files() {
+            filling.sow(&Seed { user, subpath, files })?;
+        }
+    }
+
+    // A later release may be the first with files for a directory that is still empty.
+    match view.image_files() {
+        Some(files) if source.is_empty_directory()? => filling.copy(&files, view.subpath()),
+        _ => Ok(()),
+    }
+}
+
+/// Gives a directory that only root can change the ownership that a new writer needs. Root keeps
+/// its access.
+fn adopt_for_writer(source: &Inode, view: &View<'_>, root: FileOwner) -> io::Result<()> {
+    let metadata = source.metadata()?;
+    if view.writer.is_none() || !metadata.is_dir() {
+        return Ok(());
+    }
+    let Some(wanted) = view.ownership(root, FileKind::Directory)? else { return Ok(()) };
+
+    let current = Ownership::of(&metadata);
+    let is_closed = current.owner.uid == root.uid && current.mode & 0o022 == 0;
+    if current.is_default(root) || (is_closed && wanted.owner.uid != root.uid) {
+        wanted.apply(&source.path())?;
+    }
+    Ok(())
+}
+
 /// Refuses to create a subpath in an empty volume for a mere reader. The volume would then never
 /// get the owner and the files of its writer's image.
 fn check_first_use(data: &Inode, views: &[View<'_>]) -> Result<(), ViewError> {
@@ -313,7 +403,7 @@ fn adopt_if_unused(source: &Inode, view: &View<'_>, root: FileOwner) -> io::Resu
 /// Copies the image's files into an empty directory, or finishes an interrupted copy.
 fn copy_image(source: &Inode, view: &View<'_>, staging: &Staging) -> io::Result<()> {
     let drafts = staging.path(&format!("image-{}", sha256(view.request.subpath.as_bytes())));
-    let covered = if view.request.copy_image { view.covered.as_ref() } else { None };
+    let covered = view.image_files();
     let is_wanted = covered.is_some() && source.is_empty_directory()?;
     let is_unfinished = source.metadata()?.is_dir() && drafts.try_exists()?;
     if !is_wanted && !is_unfinished {

@@ -35,6 +35,19 @@ impl DirectoryCopy<'_> {
     /// Fails if a file cannot be read or written, or on cancellation. The partial copy then
     /// remains.
     pub fn write_to(&self, destination: &Path) -> io::Result<bool> {
+        self.write_selection_to(destination, |_, _| Ok(true))
+    }
+
+    /// Like [`write_to`](Self::write_to), but copies only the entries that `select` accepts. It
+    /// gets the path below the source, and true for a directory.
+    ///
+    /// # Errors
+    /// As for `write_to`, or if `select` fails.
+    pub fn write_selection_to(
+        &self,
+        destination: &Path,
+        mut select: impl FnMut(&Path, bool) -> io::Result<bool>,
+    ) -> io::Result<bool> {
         match MergedView::new(self.layers.clone()).resolve(self.source)? {
             Some(node) if node.metadata.is_dir() && node.path.parent().is_some() => {
                 let linked = destination.with_extension("links");
@@ -44,7 +57,10 @@ impl DirectoryCopy<'_> {
                 }
                 fs::create_dir(&linked)?;
 
-                let copied = self.copy(&node, destination, &linked);
+                let copied = self.copy(&node, destination, &linked, &mut |child| {
+                    let path = child.path.strip_prefix(&node.path).map_err(io::Error::other)?;
+                    select(path, child.metadata.is_dir())
+                });
                 copied.and(fs::remove_dir_all(&linked)).map(|()| true)
             }
             _ => Ok(false),
@@ -67,7 +83,13 @@ impl DirectoryCopy<'_> {
     /// Copies recursively; the unpacker has limited the depth. For each inode with several names,
     /// the directory `linked` gets a hard link to its copy, named by the inode number. A table in
     /// memory would be unbounded.
-    fn copy(&self, node: &Node<'_>, to: &Path, linked: &Path) -> io::Result<()> {
+    fn copy(
+        &self,
+        node: &Node<'_>,
+        to: &Path,
+        linked: &Path,
+        select: &mut dyn FnMut(&Node<'_>) -> io::Result<bool>,
+    ) -> io::Result<()> {
         self.check_cancelled()?;
         let metadata = &node.metadata;
         let mut attributes = Attributes::of(node)?;
@@ -80,7 +102,13 @@ impl DirectoryCopy<'_> {
         let first = has_links.then(|| linked.join(metadata.ino().to_string()));
         if metadata.is_dir() {
             fs::create_dir(to)?;
-            node.for_each_child(|name, child| self.copy(&child, &to.join(name), linked))?;
+            node.for_each_child(|name, child| {
+                if select(&child)? {
+                    self.copy(&child, &to.join(name), linked, select)
+                } else {
+                    Ok(())
+                }
+            })?;
             attributes.apply(File::open(to)?)?;
         } else if let Some(first) = &first
             && first.symlink_metadata().is_ok()

@@ -26,6 +26,11 @@ impl Ownership {
         Ownership { owner, mode: metadata.mode() & 0o7777 }
     }
 
+    /// Returns whether this is the ownership that a new directory of `root` has.
+    pub(super) fn is_default(self, root: FileOwner) -> bool {
+        self.owner.uid == root.uid && self.mode == 0o755
+    }
+
     /// Follows links, so no task may be able to redirect `path`.
     pub(super) fn apply(self, path: &Path) -> io::Result<()> {
         chown(path, Some(self.owner.uid), Some(self.owner.gid))?;

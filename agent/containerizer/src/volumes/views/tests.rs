@@ -87,7 +87,7 @@ impl Fixture {
             is_cancelled: &|| false,
         });
         let views = vec![View { request, writer, covered }];
-        let outcome = self.volume().prepare(views, ROOT, BTreeSet::new)?;
+        let outcome = self.volume().prepare(views, &[], ROOT, BTreeSet::new)?;
         self.volume().source(&request.subpath)?;
         Ok(outcome)
     }
@@ -99,7 +99,7 @@ impl Fixture {
     /// Delivers while the container `running` can write to the volume.
     fn deliver_beside(&self, running: &str, files: &str) -> DeliveryOutcome {
         let view = View { request: &delivering(files, 0), writer: None, covered: None };
-        self.volume().prepare(vec![view], ROOT, || [running.to_owned()].into()).unwrap()
+        self.volume().prepare(vec![view], &[], ROOT, || [running.to_owned()].into()).unwrap()
     }
 }
 
