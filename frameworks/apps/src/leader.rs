@@ -2,6 +2,7 @@
 
 mod background;
 mod directory;
+mod examinations;
 mod image_calls;
 mod keep_waiters;
 mod pulls;
@@ -188,6 +189,7 @@ impl Apps {
             Effect::TakeInventory => self.take_inventory(state, term).await,
             Effect::Pull(pull) => state.start_pull(pull, term),
             Effect::CheckLaunch(check) => state.check_launch(check, term),
+            Effect::Examine(examination) => state.examine(examination, term),
             Effect::ReadListing => state.read_listing(term),
             Effect::ReadServiceTasks => state.read_service_tasks(term),
             Effect::ListAgents => state.list_agents(term),

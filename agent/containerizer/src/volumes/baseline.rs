@@ -293,6 +293,8 @@ mod tests {
     use super::*;
 
     const HOUR: Duration = Duration::from_hours(1);
+    const WRITE_THROUGH_MMAP: &str =
+        "python3 -c 'import mmap, os; mmap.mmap(os.open(\"a\", os.O_RDWR), 0)[0] = 0'";
 
     fn shell(directory: &TempDir, script: &str) {
         let status = Command::new("sh").args(["-ec", script]).current_dir(directory).status();
@@ -328,6 +330,7 @@ mod tests {
         for (script, listed, unlisted) in [
             ("cat a d/b >/dev/null; mkdir -p d; touch ../other/x", "", ""),
             ("cp -p a ../copy; echo 3 >a; touch -r ../copy a", "/m/a", "/m/a"),
+            (WRITE_THROUGH_MMAP, "/m/a", "/m/a"),
             ("chmod 600 d/b", "/m/d/b", "/m/d/b"),
             ("chmod 711 d", "/m/d/", "/m/d/"),
             ("rm d/b", "/m/d/b", "/m/d/"),

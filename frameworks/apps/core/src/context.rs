@@ -229,6 +229,7 @@ impl Context {
             matches!(
                 effect,
                 Effect::Event(_)
+                    | Effect::Examine(_)
                     | Effect::Pull(_)
                     | Effect::CheckLaunch(_)
                     | Effect::ReadTraffic(_)

@@ -9,7 +9,7 @@ use mezzo_apps_model::routing::{Counts, RouterSettings, Sample};
 use mezzo_apps_model::{App, Definitions, Direction, PathId, Timestamp};
 use mezzo_journal::Report;
 use mezzo_proto::v1;
-use mezzo_types::{AgentId, FrameworkId, OfferId};
+use mezzo_types::{AgentId, FrameworkId, OfferId, Uuid16};
 
 use crate::{
     Claim, DeploymentId, DiskReading, Event, ImageAgents, ImageCall, ImageError, InstanceId,
@@ -65,6 +65,8 @@ pub enum Input {
     Pulled(Pull, Result<(), String>),
     /// The answer to [`Effect::CheckLaunch`]: the agent's reason for a refusal, if it has given one.
     LaunchChecked(LaunchCheck, Option<String>),
+    /// The answer to [`Effect::Examine`]; `None` if the agent has not answered.
+    Examined(Examination, Option<v1::agent::VolumeChanges>),
     /// The master's agents. The shell passes them whenever they differ from
     /// [`image_agents`](crate::Scheduler::image_agents).
     ImageAgents(ImageAgents),
@@ -94,6 +96,16 @@ pub struct Pull {
 pub struct LaunchCheck {
     pub app: Arc<App>,
     pub agent: AgentId,
+}
+
+/// The question what has changed in the volumes of an app's tasks on one agent.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Examination {
+    pub app: PathId,
+    pub agent: AgentId,
+    pub tasks: Vec<String>,
+    /// Tells the answer from that to an earlier question about the same tasks.
+    pub(crate) round: Uuid16,
 }
 
 /// A request that changes definitions; see [`Scheduler::plan`](crate::Scheduler::plan).
@@ -238,6 +250,8 @@ pub enum Effect {
     Pull(Pull),
     /// Asks an agent about a launch. [`Input::LaunchChecked`] must follow in any case.
     CheckLaunch(LaunchCheck),
+    /// Asks an agent about the volumes of tasks. [`Input::Examined`] should follow.
+    Examine(Examination),
     /// Asks the master for its agents. [`Input::ImageAgents`] follows if they have changed.
     ListAgents,
     /// Calls an agent about its built images. [`Input::AgentAnswered`] must follow in any case.

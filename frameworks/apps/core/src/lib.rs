@@ -13,6 +13,7 @@
 //! | `projects` | The numbered releases of each project, with their ways back |
 //! | `deployments` | The progress of running plans, and their locks on apps |
 //! | `workload` | The releases and instances of one app; decides which instances to start and to stop |
+//! | `inspection` | The failed releases whose volumes are being examined for changes |
 //! | `chronicle` | None; words the changes and failures for the [journal](mezzo_journal) |
 //! | `autoscaler` | The recent load of one app; chooses its number of instances |
 //! | `queue` | Apps that wait for offers |
@@ -25,6 +26,7 @@
 //! | `volume_growth` | The use of the projects' volumes; chooses their sizes |
 //! | `project_volumes` | The volumes of each project, with their agents |
 //! | `sets` | The apps that mount those volumes; places, creates and deletes the volumes |
+//! | `seeds` | None; chooses the images that fill a new volume |
 //! | `rooms` | The CPUs and the memory that each project reserves beside its volumes |
 //! | `transfers` | None; locks a volume during an import or an export |
 //! | `operations` | Backups, restores and moves, with their tasks; the schedules, and the storage of each role |
@@ -54,6 +56,7 @@ mod error;
 mod event;
 mod gang_reservation;
 mod index;
+mod inspection;
 mod instance;
 mod io;
 mod kept_volumes;
@@ -73,6 +76,7 @@ mod retired_reservations;
 mod rooms;
 mod run_queue;
 mod scheduler;
+mod seeds;
 mod sets;
 mod store;
 mod stray_instance;
@@ -98,7 +102,7 @@ pub use deployments::Deployment;
 pub use error::{Error, Immovable, Irreplaceable, Misfit, RestoreError, Violation, VolumeError};
 pub use event::Event;
 pub use instance::{ContainerTask, Goal, Health, Instance, InstanceId, Task};
-pub use io::{Batch, Change, Command, Effect, Input, LaunchCheck, Pull};
+pub use io::{Batch, Change, Command, Effect, Examination, Input, LaunchCheck, Pull};
 pub use mezzo_toolkit::{AgentProfile, WaitingTask};
 pub use operations::{OperationError, OperationPlan, OperationRequest};
 pub use plan::{

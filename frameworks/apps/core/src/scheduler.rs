@@ -35,6 +35,7 @@ use crate::chronicle::{changes, failures};
 use crate::context::{Context, Engine};
 use crate::deployments::Deployments;
 use crate::gang_reservation::GangReservation;
+use crate::inspection::Inspection;
 use crate::instance::condition_of;
 use crate::last_restore::LastRestore;
 use crate::offer::{self, Offer};
@@ -44,6 +45,7 @@ use crate::project_volumes::ProjectVolumes;
 use crate::projects::Projects;
 use crate::queue::Queue;
 use crate::run_queue::{RunQueue, WaitingRuns};
+use crate::seeds::Seeds;
 use crate::sets::{self, Sets};
 use crate::store::{Store, Table};
 use crate::timers::Timer;
@@ -61,6 +63,7 @@ pub struct Scheduler {
     deployments: Deployments,
     projects: Projects,
     workloads: Workloads,
+    inspections: Vec<Inspection>,
     queue: Queue,
     run_queue: RunQueue,
     gang_reservation: GangReservation,
@@ -117,6 +120,7 @@ impl Scheduler {
             workloads: Workloads::restore(&mut snapshot, &mut versions, &mut cx),
             projects: Projects::restore(&mut snapshot, &catalog, &mut cx.store),
             catalog,
+            inspections: Vec::new(),
             queue: Queue::default(),
             run_queue: RunQueue::default(),
             gang_reservation: GangReservation::restore(&mut snapshot, from_backup, &mut cx),
@@ -219,6 +223,11 @@ impl Scheduler {
                     workload.launch_checked(&check, refusal, &mut self.cx);
                 });
             }
+            Input::Examined(examination, answer) => {
+                for inspection in &mut self.inspections {
+                    inspection.answer(&examination, answer.as_ref(), &self.cx);
+                }
+            }
             Input::Wake(id) if self.can_wake(&id) => {
                 self.workloads.change(&id, |workload| workload.wake(&mut self.cx));
             }
@@ -308,7 +317,7 @@ impl Scheduler {
             }
 
             let Some(id) = self.workloads.pop_changed(&mut self.cx) else {
-                if self.review_gangs() {
+                if self.review_inspections() || self.review_gangs() {
                     continue;
                 }
                 if self.sets.review(&mut self.workloads, &mut self.cx) {
@@ -328,10 +337,13 @@ impl Scheduler {
             self.review_basis(&id);
 
             let is_deploying = self.is_pending(&id);
+            let is_inspected = self.is_inspected(&id);
             let cx = &mut self.cx;
             let (progress, need) = match self.workloads.get_mut(&id) {
                 // Without launches, an update must not stop the instances that it cannot replace.
-                Some(_) if is_held || cx.config.no_launches => (Progress::Ongoing, None),
+                Some(_) if is_held || is_inspected || cx.config.no_launches => {
+                    (Progress::Ongoing, None)
+                }
                 Some(workload) => (workload.converge(cx), workload.need()),
                 None => (Progress::Complete, None),
             };
@@ -542,6 +554,8 @@ impl Scheduler {
                     self.remove_apps([id].into());
                 }
             }
+            // Each round reviews the inspections.
+            Timer::Inspection(_) => {}
             Timer::Outage(id) => self.review_outage(&id),
             Timer::Claim(claim, role) => self.catalog.routes.ledger.remove(&claim, &role, cx),
             Timer::NewVolume(id) => sets::end_creation(&id, cx),
@@ -627,8 +641,9 @@ impl Scheduler {
                 let group = need.app.id.top_level_group().and_then(|id| catalog.group(&id));
                 let enforce_role = group.is_some_and(|group| group.settings.enforce_role);
                 if gang_reservation.hide_from(&need.app, statistics, &mut offers, cx) {
+                    let seeds = Seeds::new(&need.app, catalog, &cx.volumes);
                     workloads.change(&need.app.id, |workload| {
-                        workload.launch(need, enforce_role, &mut offers, statistics, cx);
+                        workload.launch(need, enforce_role, seeds, &mut offers, statistics, cx);
                     });
                     gang_reservation.reveal(cx.now, &mut offers);
                 }

@@ -20,6 +20,8 @@ pub(crate) enum Timer {
     OneOff(PathId),
     /// The time at which an outage may begin or end.
     Outage(PathId),
+    /// The next step in the inspection of an app that has failed.
+    Inspection(PathId),
     Shutdown(AgentId, ShutdownStep),
     /// The end of the time for which a role keeps a claim without a route.
     Claim(Claim, String),

@@ -37,6 +37,7 @@ mod spares;
 mod target;
 mod tasks;
 mod unreachable;
+mod watched_tasks;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -87,7 +88,7 @@ use crate::plan::Basis;
 use crate::store::Table;
 use crate::timers::{AppTimer, Timer};
 use crate::volume_writers::Writer;
-use crate::{Goal, Instance, LaunchCheck, Pull, RestoreError, Transition};
+use crate::{Goal, Instance, InstanceId, LaunchCheck, Pull, RestoreError, Transition};
 
 /// Time without a launch after which the stable release fills the empty slots. The master needs 5 s
 /// to rescind the offers of other frameworks.
@@ -393,6 +394,19 @@ impl Workload {
     pub fn pause(&mut self, reason: String, cx: &mut Context) {
         self.releases.conditions.failure = Some(reason);
         self.releases_changed(cx);
+    }
+
+    /// Stops instances, which are replaced once the workload converges again.
+    pub fn suspend(&mut self, ids: &[InstanceId], cx: &mut Context) {
+        for id in ids {
+            self.instances.stop(id, Goal::Running, Stop::Failed, cx);
+        }
+    }
+
+    /// Keeps the release that a rollback leaves from starting again.
+    pub fn keep_stopped(&mut self, cx: &mut Context) {
+        self.releases.keep_stopped();
+        self.review_stand_in(cx);
     }
 
     /// Ends the wait for another app.

@@ -54,6 +54,10 @@ pub struct Launch {
     pub peerings: Vec<String>,
     /// The persistence id of each volume of [`App::mounts`], by the volume's name.
     pub volumes: BTreeMap<String, String>,
+    /// The [seeds](App::seeds) of the volumes that no task has used, by the volume's name.
+    pub seeds: BTreeMap<String, Vec<v1::volume::source::view::Seed>>,
+    /// True if the agent must be able to tell what changes in the task's volumes.
+    pub watches_volumes: bool,
 }
 
 impl Launch {
@@ -104,6 +108,9 @@ impl App {
         }
         files::add(self, &mut task.container);
         checks::add(self, &ports, &mut task);
+        if launch.watches_volumes {
+            task.lifecycle.get_or_insert_default().watch_volumes = Some(true);
+        }
         if let Some(path) = self.custom_executor() {
             task.executor = Some(executor(self, path, &mut task));
         }

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mezzo_apps_certificates::Certificates;
-use mezzo_apps_core::{Config, ImageCall, Input, LaunchCheck, Pull, RestoreError, Scheduler};
+use mezzo_apps_core::{
+    Config, Examination, ImageCall, Input, LaunchCheck, Pull, RestoreError, Scheduler,
+};
 use mezzo_apps_model::built::{ImageReport, ImageState};
 use mezzo_apps_model::routing::{PortRanges, RouterSettings};
 use mezzo_apps_model::{PathId, Route, Settings};
@@ -25,7 +27,7 @@ use super::keep_waiters::KeepWaiters;
 use super::storage_copies::StorageCopies;
 use super::subscribers::Subscribers;
 use super::usage::UsageReader;
-use super::{image_calls, pulls};
+use super::{examinations, image_calls, pulls};
 use crate::endpoints;
 use crate::health::{DrainedAgents, MastersBackupRecord};
 use crate::notifications::Sender;
@@ -279,6 +281,16 @@ impl State {
         self.background.start(term, async move {
             let result = image_calls::run(&directory, &master, &call).await;
             Some(Input::AgentAnswered(call, result))
+        });
+    }
+
+    pub(super) fn examine(&mut self, examination: Examination, term: &Term) {
+        let directory = Arc::clone(&self.directory);
+        let master = term.master.clone();
+        let framework = self.core.framework_id().map(ToString::to_string).unwrap_or_default();
+        self.background.start(term, async move {
+            let answer = examinations::ask(&directory, &master, framework, &examination).await;
+            Some(Input::Examined(examination, answer))
         });
     }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use mezzo_apps_core as apps;
 use mezzo_proto::v1;
+use mezzo_proto::v1::agent::VolumeChanges;
 use mezzo_proto::v1::framework_info::capability::Type as Capability;
 use mezzo_proto::v1::scheduler::{Call, Event, call, event};
 use mezzo_services_core as services;
@@ -188,6 +189,12 @@ fn poll_apps(core: &mut apps::Scheduler, world: &mut World) -> Option<Effect> {
                 core.handle(now, Input::Quotas(Capacity::new(world).quota_usage()))
             }
             apps::Effect::CheckLaunch(check) => core.handle(now, Input::LaunchChecked(check, None)),
+            // The simulated tasks write whenever they run.
+            apps::Effect::Examine(examination) => {
+                let changes =
+                    VolumeChanges { paths: vec!["data".to_owned()], ..Default::default() };
+                core.handle(now, Input::Examined(examination, Some(changes)));
+            }
             apps::Effect::Pull(pull) => core.handle(now, Input::Pulled(pull, Ok(()))),
             apps::Effect::TakeInventory => {
                 let Some(parts) = world.leader_parts() else { continue };

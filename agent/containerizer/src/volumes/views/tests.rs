@@ -96,6 +96,20 @@ impl Fixture {
         self.mount(&delivering(files, sent_at), Some(APP)).unwrap()
     }
 
+    /// Mounts the directory `/NAME` of the image for the user NAME, after those of the `seeds`.
+    fn mount_as(&self, name: &str, writer: FileOwner, seeds: &[&str]) {
+        let files = |source| DirectoryCopy {
+            layers: vec![self.path("image")],
+            source: Path::new::<str>(source),
+            map_id: &|id| id,
+            is_cancelled: &|| false,
+        };
+        let seeds = seeds.iter().map(|&user| Seed { user, subpath: "", files: files(user) });
+        let request = ViewRequest { user: Some(name.to_owned()), ..copying() };
+        let view = View { request: &request, writer: Some(writer), covered: Some(files(name)) };
+        self.volume().prepare(vec![view], &Vec::from_iter(seeds), ROOT, BTreeSet::new).unwrap();
+    }
+
     /// Delivers while the container `running` can write to the volume.
     fn deliver_beside(&self, running: &str, files: &str) -> DeliveryOutcome {
         let view = View { request: &delivering(files, 0), writer: None, covered: None };
@@ -174,6 +188,60 @@ fn volume_with_data_is_not_written_to() {
     f.mount(&copying(), Some(APP)).unwrap();
 
     assert_eq!(f.path("volume").read_dir().unwrap().count(), 1);
+    assert_eq!((f.data().as_str(), f.uid("volume/_data")), ("table=rows", 0));
+}
+
+#[test]
+fn later_user_adds_its_files_and_gets_its_directories() {
+    let f = Fixture::new();
+    f.write("image/data/d/default", "1");
+    chown(f.path("image/data/d"), Some(IMAGE_UID), None).unwrap();
+    f.mount_as("/cron", ROOT, &[]);
+    f.write("volume/_data/seed", "mine");
+    f.write("volume/_data/d/log", "mine");
+
+    f.mount_as("/data", APP, &[]);
+    assert_eq!(f.data(), "d/default=1 d/log=mine seed=mine");
+    assert_eq!((f.uid("volume/_data"), f.uid("volume/_data/d")), (APP.uid, IMAGE_UID));
+}
+
+#[test]
+fn first_of_several_seeds_keeps_its_file() {
+    let f = Fixture::new();
+    f.write("image/other/seed", "2");
+    f.write("image/other/own", "2");
+    f.mount_as("/other", ROOT, &["/data", "/other"]);
+    assert_eq!(f.data(), "own=2 seed=1");
+}
+
+#[test]
+fn deleted_files_and_later_releases_add_nothing() {
+    let f = Fixture::new();
+    for path in ["data/d/a", "other/d/a", "other/d/b", "other/seed"] {
+        f.write(&format!("image/{path}"), "1");
+    }
+    f.mount_as("/data", ROOT, &[]);
+    fs::remove_dir_all(f.path("volume/_data/d")).unwrap();
+    fs::remove_file(f.path("volume/_data/seed")).unwrap();
+    for user in ["/data", "/other"] {
+        f.mount_as(user, ROOT, &[]);
+        assert_eq!(f.data(), "");
+    }
+
+    f.write("volume/_data/table", "rows");
+    f.write("image/data/newer", "2");
+    f.mount_as("/data", ROOT, &[]);
+    assert_eq!(f.data(), "table=rows");
+}
+
+#[test]
+fn volume_that_had_data_at_its_first_use_gets_no_files() {
+    let f = Fixture::new();
+    f.write("volume/_data/table", "rows");
+    fs::create_dir(f.path("volume/.staging")).unwrap();
+    Ownership { owner: ROOT, mode: 0 }.apply(&f.path("volume/.staging")).unwrap();
+
+    f.mount_as("/data", APP, &["/data"]);
     assert_eq!((f.data().as_str(), f.uid("volume/_data")), ("table=rows", 0));
 }
 

@@ -1,13 +1,14 @@
 //! The return of a project: which apps get their earlier releases, which are removed, and which
 //! stay.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use mezzo_apps_model::project::{ReleaseId, ReleaseKind, Stay};
 use mezzo_apps_model::{App, OnFailure, PathId};
 
 use super::{Draft, ReleasePlan, order};
+use crate::inspection::Findings;
 use crate::projects::{Before, Undo};
 use crate::workload::Workload;
 use crate::workloads::Workloads;
@@ -18,6 +19,7 @@ pub(crate) struct ProjectReturn<'a> {
     members: BTreeMap<&'a PathId, Member<'a>>,
     /// A removed app that would start on data that the second app has used since the target.
     taken_over: Option<(PathId, PathId)>,
+    findings: &'a Findings,
 }
 
 struct Member<'a> {
@@ -52,10 +54,12 @@ enum Cause {
 
 impl<'a> ProjectReturn<'a> {
     /// Decides on each app. `with_data` lets earlier releases start on the data of later releases.
+    /// Otherwise they start only on the data that the `findings` show to be unchanged.
     pub fn new(
         target: ReleaseId,
         way_back: &'a BTreeMap<PathId, Undo>,
         with_data: bool,
+        findings: &'a Findings,
         catalog: &Catalog,
         workloads: &'a Workloads,
     ) -> Result<ProjectReturn<'a>, Error> {
@@ -79,7 +83,8 @@ impl<'a> ProjectReturn<'a> {
             let mut member = Member { undo, last, workload, fate };
             if member.has_its_release() {
                 member.fate = Fate::KeepsRelease;
-            } else if let Some(cause) = member.cause_to_stay(with_data) {
+            } else if let Some(cause) = member.cause_to_stay(with_data || findings.is_unchanged(id))
+            {
                 member.fate = Fate::Stays(cause);
             }
             members.insert(id, member);
@@ -92,7 +97,14 @@ impl<'a> ProjectReturn<'a> {
             let successor = find_successor(member.returning(), way_back, catalog)?;
             Some((PathId::clone(id), successor.clone()))
         });
-        Ok(ProjectReturn { target, members, taken_over })
+        Ok(ProjectReturn { target, members, taken_over, findings })
+    }
+
+    /// Returns the apps that stay only because a later release has used their data.
+    pub fn staying_for_data(&self) -> BTreeSet<PathId> {
+        let staying =
+            self.members.iter().filter(|(_, app)| matches!(app.fate, Fate::Stays(Cause::Data)));
+        staying.map(|(&id, _)| id.clone()).collect()
     }
 
     /// Returns whether the project already has the releases of the target.
@@ -211,7 +223,10 @@ impl<'a> ProjectReturn<'a> {
         let ReleaseId { project, number } = &self.target;
         let with_data = format!("`mezzo app rollback {project} --to {number} --with-data`");
         let clause = match cause {
-            Cause::Data => format!("its new release has used its data; {with_data} returns it too"),
+            Cause::Data => format!(
+                "its new release has used its data{}; {with_data} returns it too",
+                self.findings.suffix(id)
+            ),
             Cause::NeededBy(other) => format!("{other} depends on it; {with_data} returns both"),
             Cause::ConnectedTo(other) => format!(
                 "its earlier release shares no network with {other}; {with_data} returns both"

@@ -127,8 +127,10 @@ impl<'a> VolumeEffects<'a> {
 
         let sentences = [
             names(is_tied).map(|apps| format!("tied to one agent by volumes, without spares: {apps}")),
+            names(|app| app.mezzo.job.is_none() && (app.writes_mounts_alone() || app.is_resident()))
+                .map(|apps| format!("stopped before an update: {apps}")),
             names(|app| app.mezzo.job.is_none() && (app.writes_mounts() || app.is_resident())).map(|apps| {
-                format!("stopped before an update, and not rolled back automatically once new code has used the data: {apps}")
+                format!("rolled back automatically only if the failed release has changed no file in a volume: {apps}")
             }),
             list(BTreeSet::from_iter(local.map(|(mount, _)| &mount.name))).map(|paths| {
                 format!("to avoid a volume for files that no service changes, mount them with `:ro`, under a new local name once this plan is applied: {paths}")

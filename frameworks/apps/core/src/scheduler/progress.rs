@@ -135,6 +135,10 @@ impl Scheduler {
         if let Some(reason) = &workload.releases().conditions.failure {
             return (Paused, Some(reason.clone()));
         }
+        if self.inspections.iter().any(|inspection| inspection.failed.app == *id) {
+            let phrase = "the release has failed; its agents look for changes in its volumes";
+            return (Running, Some(format!("{id}: {phrase}")));
+        }
         if let Some(loss) = self.awaited_image(id) {
             return (Paused, Some(format!("{id}: {loss}")));
         }

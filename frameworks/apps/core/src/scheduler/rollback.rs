@@ -1,12 +1,16 @@
 //! Rollbacks of apps and returns of projects, on request or after a failure.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use mezzo_apps_model::project::ReleaseId;
 use mezzo_apps_model::{App, OnFailure, PathId, Timestamp};
 
 use super::Scheduler;
 use crate::chronicle::failures;
+use crate::inspection::{FailedRelease, Findings, Inspection, Step, Writer};
 use crate::plan::{Draft, MissingImage, ProjectReturn, ReleasePlan};
-use crate::projects::{Reaction, Record};
+use crate::projects::{Reaction, Record, Undo};
+use crate::timers::Timer;
 use crate::workload::Workload;
 use crate::{Deployment, DeploymentId, Error, Plan};
 
@@ -61,7 +65,7 @@ impl Scheduler {
         };
         let way_back = self.projects.history(&project).way_back(number)?;
         let target = ReleaseId { project, number };
-        ProjectReturn::new(target, &way_back, with_data, &self.catalog, &self.workloads)?
+        self.project_return(target, &way_back, with_data, &Findings::default())?
             .write(draft, release)?;
 
         let mut returning = way_back.keys().filter(|id| !release.stayed.contains_key(id));
@@ -76,8 +80,8 @@ impl Scheduler {
         for number in history.default_targets(with_data) {
             let target = ReleaseId { project: project.clone(), number };
             let way_back = history.way_back(number)?;
-            let back =
-                ProjectReturn::new(target, &way_back, with_data, &self.catalog, &self.workloads)?;
+            let findings = Findings::default();
+            let back = self.project_return(target, &way_back, with_data, &findings)?;
             if !is_settled || !back.has_arrived() {
                 return Ok(number);
             }
@@ -85,12 +89,23 @@ impl Scheduler {
         Err(Error::NoEarlierRelease(project.clone()))
     }
 
+    fn project_return<'a>(
+        &'a self,
+        target: ReleaseId,
+        way_back: &'a BTreeMap<PathId, Undo>,
+        with_data: bool,
+        findings: &'a Findings,
+    ) -> Result<ProjectReturn<'a>, Error> {
+        ProjectReturn::new(target, way_back, with_data, findings, &self.catalog, &self.workloads)
+    }
+
     /// Reacts to an app that has exceeded `limit`. Its numbered release returns as a whole, if it
     /// can.
     pub(super) fn fail_deployment_of(&mut self, id: &PathId, limit: &str) {
         let Some(deployment) = self.deployments.of(id) else { return };
         let Some(workload) = self.workloads.get(id) else { return };
-        if !deployment.pending().contains(id) {
+        let is_postponed = self.inspections.iter().any(|running| running.members.contains(id));
+        if !deployment.pending().contains(id) || is_postponed {
             return;
         }
         if !workload.gave_up() && self.has_starting_dependency(workload.app()) {
@@ -102,24 +117,177 @@ impl Scheduler {
             Some(cause) => format!("{limit}; {cause}"),
             None => limit.to_owned(),
         };
-        let mut reason = format!("{id}: {cause}");
-        let releases = workload.releases();
         let failed_release = workload.app().config_version();
         let failure = workload.last_failure().filter(|failure| failure.version >= failed_release);
-        let task = failure.map(|failure| failure.task_id.clone());
+        let failed = FailedRelease {
+            app: id.clone(),
+            release: failed_release,
+            reason: format!("{id}: {cause}"),
+            task: failure.map(|failure| failure.task_id.clone()),
+            is_only_unhealthy: workload.is_only_unhealthy(),
+        };
 
         let numbered = self.projects.open_release(id).filter(|record| record.pending.contains(id));
-        failures::report_release(workload, numbered, &cause, task.is_some(), &mut self.cx);
+        failures::report_release(workload, numbered, &cause, failed.task.is_some(), &mut self.cx);
 
-        // The release is to blame only for the apps to which it has given new code.
-        let is_new = !releases.is_proven() && !releases.is_rollback();
-        let record = if is_new { numbered } else { None };
-        let pauses = workload.app().mezzo.on_failure == Some(OnFailure::Pause)
-            || record.is_some_and(|record| record.reaction == Reaction::Pause);
+        let subjects = self.kept_back_by_data(workload, failed.is_only_unhealthy);
+        if subjects.is_empty() {
+            return self.react(failed, &Findings::default());
+        }
+
+        let release = self.projects.open_release(id).map(Record::id);
+        let candidates = self.writers_beside(id);
+        let Scheduler { workloads, inspections, cx, .. } = self;
+        let inspection = Inspection::new(failed, release, candidates, &subjects, workloads, cx);
+        for member in &inspection.members {
+            workloads.change(member, |_| ());
+        }
+        inspections.push(inspection);
+    }
+
+    /// Returns the numbered release that is to blame for an app's failure, because it has given new
+    /// code to that app.
+    fn blamed_release(&self, workload: &Workload) -> Option<&Record> {
+        let record = self.projects.open_release(workload.id())?;
+        (is_new(workload) && record.pending.contains(workload.id())).then_some(record)
+    }
+
+    fn pauses_on_failure(&self, workload: &Workload) -> bool {
+        workload.app().mezzo.on_failure == Some(OnFailure::Pause)
+            || self
+                .blamed_release(workload)
+                .is_some_and(|blamed| blamed.reaction == Reaction::Pause)
+    }
+
+    /// Returns the apps that an app's failure would take back if their volumes were unchanged.
+    fn kept_back_by_data(&self, workload: &Workload, is_only_unhealthy: bool) -> BTreeSet<PathId> {
+        let has_used_data =
+            workload.releases().release_on_data().is_some() && workload.app().mezzo.job.is_none();
+        // An unhealthy instance keeps running, unless the app is down for its data.
+        let keeps_running = is_only_unhealthy && (!has_used_data || workload.has_ready_instance());
+        if keeps_running || !is_new(workload) || self.pauses_on_failure(workload) {
+            return BTreeSet::new();
+        }
+
+        let mut apps = BTreeSet::from_iter(has_used_data.then(|| workload.id().clone()));
+        if let Some(record) = self.blamed_release(workload).filter(|record| record.can_return()) {
+            let findings = Findings::default();
+            let back =
+                self.project_return(self.state_before(record), &record.undo, false, &findings);
+            apps.extend(back.iter().flat_map(ProjectReturn::staying_for_data));
+        }
+        apps
+    }
+
+    /// Returns the apps that were changed together with an app, and which of them are writers.
+    fn writers_beside(&self, id: &PathId) -> BTreeMap<PathId, Option<Writer>> {
+        let planned = self.deployments.of(id).into_iter().flat_map(|running| &running.plan().apps);
+        let mut earlier = BTreeMap::from_iter(planned.map(|(id, app)| (id, app.stable.clone())));
+        // A deployment loses the apps that are complete when another of its apps fails.
+        for (id, undo) in self.projects.open_release(id).into_iter().flat_map(|open| &open.undo) {
+            let version = undo.version();
+            earlier.insert(id, version.and_then(|version| self.catalog.app_version(id, version)));
+        }
+
+        let writer = |id, earlier| Writer::of(self.workloads.get(id)?, earlier);
+        earlier.into_iter().map(|(id, earlier)| (id.clone(), writer(id, earlier))).collect()
+    }
+
+    /// Returns whether an inspection keeps an app from starting and replacing instances.
+    pub(super) fn is_inspected(&self, id: &PathId) -> bool {
+        self.inspections.iter().any(|inspection| inspection.freezes(id))
+    }
+
+    /// Advances the inspections. Returns whether an app must be examined again.
+    pub(super) fn review_inspections(&mut self) -> bool {
+        for position in 0..self.inspections.len() {
+            let step = if self.is_overtaken(&self.inspections[position]) {
+                None
+            } else {
+                Some(self.inspections[position].advance(&self.workloads, &mut self.cx))
+            };
+
+            match step {
+                Some(Step::Wait) => continue,
+                Some(Step::Choose) => self.stop_returning_writers(position),
+                Some(Step::Conclude) => {
+                    let inspection = self.end_inspection(position);
+                    let findings = inspection.findings();
+                    self.react(inspection.failed, &findings);
+                }
+                None => _ = self.end_inspection(position),
+            }
+            return true;
+        }
+        false
+    }
+
+    /// Returns whether a request has changed the subject of an inspection. A failure that remains
+    /// begins a new inspection.
+    fn is_overtaken(&self, inspection: &Inspection) -> bool {
+        let FailedRelease { app, release, .. } = &inspection.failed;
+        !self.is_pending(app)
+            || self.catalog.app(app).is_none_or(|app| app.config_version() != *release)
+            || self.projects.open_release(app).map(Record::id) != inspection.release
+            || !inspection.is_current(&self.workloads, &self.cx)
+    }
+
+    fn stop_returning_writers(&mut self, position: usize) {
+        // An app that stays can make further apps stay.
+        loop {
+            let inspection = &self.inspections[position];
+            let returning = self.returning_apps(&inspection.failed, &inspection.findings());
+            if !self.inspections[position].spare_writers(&returning, &self.workloads, &self.cx) {
+                break;
+            }
+        }
+        self.inspections[position].stop_writers(&mut self.workloads, &mut self.cx);
+    }
+
+    fn end_inspection(&mut self, position: usize) -> Inspection {
+        let inspection = self.inspections.remove(position);
+        self.cx.set_timer(Timer::Inspection(inspection.failed.app.clone()), None);
+        for member in &inspection.members {
+            self.workloads.change(member, |_| ());
+        }
+        inspection
+    }
+
+    /// Returns the apps that would leave their releases if these findings were final.
+    fn returning_apps(&self, failed: &FailedRelease, findings: &Findings) -> BTreeSet<PathId> {
+        let id = &failed.app;
+        let deployment = self.deployments.of(id);
+        let (Some(deployment), Some(workload)) = (deployment, self.workloads.get(id)) else {
+            return BTreeSet::new();
+        };
+        if failed.keeps_running(findings) {
+            return BTreeSet::new();
+        }
+
+        if let Some(record) = self.blamed_release(workload).filter(|record| record.can_return())
+            && let Ok(plan) = self.plan_automatic_return(record, deployment, findings)
+            && let Some(release) = plan.numbered_release()
+        {
+            let returning = record.undo.keys().filter(|id| !release.stayed.contains_key(id));
+            return returning.cloned().collect();
+        }
+        let rollback = self.plan_automatic_rollback(deployment, workload);
+        rollback.ok().flatten().map(|_| id.clone()).into_iter().collect()
+    }
+
+    /// Takes back as much of a failed release as the `findings` about its data allow.
+    fn react(&mut self, failed: FailedRelease, findings: &Findings) {
+        let keeps_running = failed.keeps_running(findings);
+        let FailedRelease { app: ref id, release, mut reason, task, .. } = failed;
+        let Some(deployment) = self.deployments.of(id) else { return };
+        let Some(workload) = self.workloads.get(id) else { return };
+        let is_new = is_new(workload);
+        let pauses = self.pauses_on_failure(workload);
 
         // The instance may be in the middle of a long migration, so nothing stops it.
-        if !pauses && workload.is_only_unhealthy() {
+        if !pauses && keeps_running {
             let failed = deployment.plan().id;
+            reason += &findings.suffix(id);
             reason += "; the instances keep running, and the release continues when they are ready";
             self.projects.fail(id, &reason, task, is_new, &mut self.cx.store);
             self.workloads.continue_rollbacks_after(id, &mut self.cx);
@@ -128,8 +296,9 @@ impl Scheduler {
         }
 
         let mut whole_return = None;
+        let record = self.blamed_release(workload);
         if !pauses && let Some(record) = record.filter(|record| record.can_return()) {
-            match self.plan_automatic_return(record, deployment) {
+            match self.plan_automatic_return(record, deployment, findings) {
                 Ok(plan) => whole_return = Some(plan).filter(|plan| !plan.is_empty()),
                 Err(error) => reason += &format!("; the release cannot return as a whole: {error}"),
             }
@@ -138,9 +307,12 @@ impl Scheduler {
         self.projects.fail(id, &reason, task, pauses && is_new, &mut self.cx.store);
         if let Some(plan) = whole_return {
             self.start(plan, &reason);
+            for inspected in findings.unchanged() {
+                self.workloads.change(inspected, |workload| workload.keep_stopped(&mut self.cx));
+            }
         }
-        if self.catalog.app(id).is_some_and(|app| app.config_version() == failed_release) {
-            self.fail_alone(id, reason, pauses);
+        if self.catalog.app(id).is_some_and(|app| app.config_version() == release) {
+            self.fail_alone(id, reason, pauses, findings);
         }
     }
 
@@ -157,15 +329,22 @@ impl Scheduler {
         app.mezzo.job.is_none() && awaited.filter_map(|id| self.workloads.get(id)).any(is_starting)
     }
 
-    fn plan_automatic_return(&self, record: &Record, failed: &Deployment) -> Result<Plan, Error> {
+    /// Returns the release to which a failed release returns.
+    fn state_before(&self, record: &Record) -> ReleaseId {
         let ReleaseId { project, number } = record.id();
-        let message = Some(format!("release {number} has failed"));
-        let target =
-            ReleaseId { number: self.projects.history(&project).state_before(number), project };
+        ReleaseId { number: self.projects.history(&project).state_before(number), project }
+    }
 
+    fn plan_automatic_return(
+        &self,
+        record: &Record,
+        failed: &Deployment,
+        findings: &Findings,
+    ) -> Result<Plan, Error> {
+        let message = Some(format!("release {} has failed", record.release.number));
         let mut draft = Draft::new(&self.catalog, &self.cx.config, self.cx.time());
         let mut release = ReleasePlan { message, ..ReleasePlan::default() };
-        ProjectReturn::new(target, &record.undo, false, &self.catalog, &self.workloads)?
+        self.project_return(self.state_before(record), &record.undo, false, findings)?
             .write(&mut draft, &mut release)?;
         if let Some(missing) = MissingImage::find_all(&draft, self.cx.images.view())?.first() {
             return Err(missing.refusal());
@@ -179,7 +358,7 @@ impl Scheduler {
     }
 
     /// Pauses, rolls back or ends the deployment of one app.
-    fn fail_alone(&mut self, id: &PathId, mut reason: String, pauses: bool) {
+    fn fail_alone(&mut self, id: &PathId, mut reason: String, pauses: bool, findings: &Findings) {
         let Some(deployment) = self.deployments.of(id) else { return };
         let Some(workload) = self.workloads.get(id) else { return };
         let failed = deployment.plan().id;
@@ -193,10 +372,11 @@ impl Scheduler {
             return;
         }
 
-        let has_used_data = releases.release_on_data().is_some();
+        let has_used_data = releases.release_on_data().is_some() && !findings.is_unchanged(id);
         if has_used_data {
             reason += &format!(
-                "; the new release has used the app's data, so only `mezzo app rollback {id}` starts the old release on that data"
+                "; the new release has used the app's data{}, so only `mezzo app rollback {id}` starts the old release on that data",
+                findings.suffix(id)
             );
         }
         if has_used_data || pauses {
@@ -236,4 +416,9 @@ impl Scheduler {
         let release = ReleasePlan { message, ..ReleasePlan::default() };
         Ok(Some(Plan { reverts: Some(failed.plan().id), ..self.finish(draft, release)? }))
     }
+}
+
+/// Returns whether an app's newest release has yet to work, and is no rollback.
+fn is_new(workload: &Workload) -> bool {
+    !workload.releases().is_proven() && !workload.releases().is_rollback()
 }

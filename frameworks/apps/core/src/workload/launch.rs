@@ -21,7 +21,12 @@ use crate::instance::VolumeState;
 use crate::offer::Offer;
 use crate::project_volumes::PROJECT_VOLUMES_MAX;
 use crate::queue::Need;
+use crate::seeds::Seeds;
 use crate::{Goal, Instance, InstanceId, OfferStatistics, ProjectVolume, Task, successors, tenant};
+
+/// Number of failures after which a task starts without the images of other apps, because these may
+/// be the cause. Each app still brings its files when it starts.
+const SEEDED_FAILURES_MAX: u32 = 2;
 
 /// The values that all launches of one definition on one set of offers share.
 pub(super) struct Template<'a> {
@@ -34,6 +39,7 @@ pub(super) struct Template<'a> {
     idle_by_agent: BTreeMap<AgentId, InstanceId>,
     /// Set once all ranks of a gang have their places.
     gang: Option<GangLaunch>,
+    seeds: Seeds,
 }
 
 impl Template<'_> {
@@ -47,6 +53,7 @@ impl Template<'_> {
             enforce_role,
             idle_by_agent: BTreeMap::new(),
             gang: None,
+            seeds: Seeds::default(),
         }
     }
 }
@@ -179,6 +186,7 @@ impl Workload {
         &mut self,
         need: &Need,
         enforce_role: bool,
+        seeds: Seeds,
         offers: &mut [Offer],
         statistics: &mut OfferStatistics,
         cx: &mut Context,
@@ -186,6 +194,9 @@ impl Workload {
         let app = &need.app;
         let is_per_agent = self.kind() == Kind::PerAgent;
         let mut template = Template::new(app, enforce_role);
+        if self.record.failures.count() < SEEDED_FAILURES_MAX {
+            template.seeds = seeds;
+        }
         if self.seeks_move() {
             self.start_move(&mut template, offers, cx);
             return;
@@ -720,6 +731,7 @@ impl Workload {
         if self.releases.note_launch(template.app) {
             self.review_stand_in(cx);
         }
+        let watches_volumes = self.releases.needs_watch(template.app, cx.time());
         if self.instances.target().matches(template.app) {
             self.restart_stand_in_delay(cx);
         }
@@ -740,6 +752,8 @@ impl Workload {
             volumes: volumes
                 .map(|volume| (volume.key.name.clone(), volume.id.to_string()))
                 .collect(),
+            seeds: template.seeds.of(template.app, index, &cx.volumes),
+            watches_volumes,
             search_domain: search_domain(template.app, cx),
             peerings: cx.peerings.of(template.app),
             task_id: task_id(template.app.is_pod().then_some("_pod")),
@@ -797,6 +811,12 @@ impl Workload {
             is_past_spare_delay: false,
             is_spare: self.instances.has((run, index), Mark::NeedsSpare),
         };
+        if watches_volumes {
+            self.releases.watched.add(&instance);
+        }
+        if self.releases.watched.take_news() {
+            self.save(cx);
+        }
         successors::note_task(&instance, cx);
         self.instances.launch(instance, cx);
     }

@@ -2,17 +2,22 @@
 //! worked, and the releases that worked before.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use mezzo_apps_model::{App, OnFailure, PathId, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::conditions::{Awaited, Conditions};
+use super::watched_tasks::WatchedTasks;
 use crate::RestoreError;
 use crate::catalog::VersionCache;
 
 /// Number of earlier releases that are remembered. Their versions stay stored, however often the
 /// app changes.
 const EARLIER_MAX: usize = 5;
+/// Age until which the tasks of the stable release are watched. Another app of its project may
+/// still fail, and take the release back.
+const WATCHED_AGE_MAX: Duration = Duration::from_hours(1);
 
 pub(crate) struct Releases {
     /// The app's current definition, and thus also the source of its settings.
@@ -30,6 +35,7 @@ pub(crate) struct Releases {
     /// The last release with new code that was launched on the stable release's data, and the
     /// number of such launches that may have started a process.
     on_data: Option<(Arc<App>, u32)>,
+    pub watched: WatchedTasks,
     /// The number of a gang's run that has begun, and the definition of all its attempts.
     of_run: Option<(u64, Arc<App>)>,
 }
@@ -52,6 +58,9 @@ pub(super) struct ReleasesRecord {
     earlier: Vec<Timestamp>,
     #[serde(skip_serializing_if = "Option::is_none")]
     on_data: Option<(Timestamp, u32)>,
+    /// Absent for an app without data. Mezzo 0.3 drops this field, whose list then begins anew.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    watched: Option<WatchedTasks>,
     #[serde(skip_serializing_if = "Option::is_none")]
     of_run: Option<(u64, Timestamp)>,
 }
@@ -67,6 +76,7 @@ impl Releases {
             stable: None,
             earlier: Vec::new(),
             on_data: None,
+            watched: WatchedTasks::default(),
             of_run: None,
         }
     }
@@ -85,6 +95,7 @@ impl Releases {
             stable,
             earlier,
             on_data,
+            watched,
             of_run,
         } = record;
         let newest = versions.get(id, newest)?;
@@ -98,6 +109,7 @@ impl Releases {
             None => None,
         };
 
+        let watched = watched.unwrap_or_else(|| WatchedTasks::since(newest.config_version()));
         let mut releases = Releases {
             newest,
             conditions,
@@ -107,6 +119,7 @@ impl Releases {
             stable,
             earlier,
             on_data,
+            watched,
             of_run,
         };
         // Mezzo 0.2 does not store this condition.
@@ -124,6 +137,7 @@ impl Releases {
             stable: self.stable.as_ref().map(|stable| stable.version),
             earlier: self.earlier.clone(),
             on_data: self.on_data.as_ref().map(|(app, launches)| (app.version, *launches)),
+            watched: self.launchable().any(|app| app.has_data()).then(|| self.watched.clone()),
             of_run: self.of_run.as_ref().map(|(run, app)| (*run, app.version)),
         }
     }
@@ -242,7 +256,13 @@ impl Releases {
         };
         if restores.is_some() || self.is_proven() {
             self.on_data = None;
+            self.watched = WatchedTasks::since(self.newest.config_version());
         }
+    }
+
+    /// Keeps the stable release, which a rollback is leaving, from starting while that waits.
+    pub(super) fn keep_stopped(&mut self) {
+        self.was_stopped |= self.is_rollback() && !self.is_proven();
     }
 
     fn is_untried_migration(&self) -> bool {
@@ -279,7 +299,7 @@ impl Releases {
         let is_wanted = self.conditions.are_limiting() || (self.is_update() && !self.is_rollback());
         // An app may have been stopped for its migration.
         let stays_stopped = !after.is_empty()
-            && self.newest.mezzo.job.is_none()
+            && (self.newest.mezzo.job.is_none() || (self.is_rollback() && self.was_stopped))
             && !self.is_proven()
             && (self.was_stopped || !self.is_update());
         if !is_wanted || *needs_run || stays_stopped {
@@ -294,8 +314,8 @@ impl Releases {
         }
     }
 
-    /// Returns the release that has used the app's data since the stable release. Only a user may
-    /// then start the stable release on that data.
+    /// Returns the release that has used the app's data since the stable release. The stable
+    /// release then starts on that data only on request, or after an inspection.
     pub fn release_on_data(&self) -> Option<&Arc<App>> {
         let (app, _) = self.on_data.as_ref()?;
         (self.newest.mezzo.on_failure != Some(OnFailure::RollbackWithData)).then_some(app)
@@ -324,6 +344,19 @@ impl Releases {
         let launches = self.on_data.as_ref().map_or(0, |(_, launches)| *launches);
         self.on_data = Some((app.clone(), launches.saturating_add(1)));
         true
+    }
+
+    /// Returns whether a launch must be [added](WatchedTasks::add) to the watched tasks.
+    pub(super) fn needs_watch(&mut self, app: &App, time: Timestamp) -> bool {
+        if !app.has_data() || app.one_off().is_some() {
+            return false;
+        }
+
+        let stable = self.stable().map(|stable| stable.config_version());
+        if let Some(stable) = stable.filter(|stable| time.since(*stable) > WATCHED_AGE_MAX) {
+            self.watched.forget(stable);
+        }
+        self.watched.admit(app)
     }
 
     /// Notes that a launch has started no process. Returns true if the record has changed.

@@ -91,8 +91,12 @@ impl Workload {
         }
         let Some(instance) = self.instances.update(id, status, cx) else { return true };
 
-        if has_never_started(&instance, status) && self.releases.note_failed_launch(&instance.app) {
-            self.review_stand_in(cx);
+        if has_never_started(&instance, status) {
+            self.releases.watched.remove(&status.task_id.value);
+            let has_news = self.releases.watched.take_news();
+            if self.releases.note_failed_launch(&instance.app) || has_news {
+                self.review_stand_in(cx);
+            }
         }
 
         let (healthy, message) = match instance.task.main_container() {

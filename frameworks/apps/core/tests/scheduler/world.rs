@@ -29,6 +29,7 @@ use crate::https::Site;
 use crate::image_stores::ImageStores;
 use crate::registry::Registry;
 use crate::steps::Steps;
+use crate::watches::Watches;
 use crate::{bystanders, refusals};
 
 /// 2027-01-01T00:00:00Z.
@@ -77,6 +78,7 @@ pub struct World {
     /// Set in the simulation of a project's volumes.
     pub ledger: Option<Ledger>,
     pub disks: Disks,
+    pub watches: Watches,
     pub steps: Steps,
     pub load: Load,
     /// The latest traffic of each app; `None` without routers.
@@ -120,6 +122,7 @@ impl World {
             checker: Checker::default(),
             ledger: None,
             disks: Disks::default(),
+            watches: Watches::default(),
             steps: Steps::default(),
             load: Load::default(),
             traffic: None,
@@ -447,7 +450,8 @@ impl World {
             && let Some(call) = self.calls.pop_front()
         {
             let may_launch = call.accept.is_some() || call.commit.is_some();
-            self.cluster.call(call);
+            self.cluster.call(call.clone());
+            self.watches.note_call(&call, &self.cluster);
             if may_launch {
                 self.images.provision(&mut self.cluster);
                 self.registry.provision(&mut self.cluster);
@@ -463,6 +467,7 @@ impl World {
             let deadlines = [timeout, self.cluster.next_deadline_ms(), self.images.deadline_ms()];
             let next = deadlines.into_iter().flatten().fold(end_ms, u64::min);
             self.disks.write(&self.cluster, &self.steps.frozen(&self.cluster));
+            self.watches.write(&self.cluster);
             self.cluster.advance_to(next);
             self.steps.advance(&mut self.cluster, &mut self.disks);
             if let Some(ledger) = &mut self.ledger {
@@ -635,6 +640,14 @@ impl World {
             Effect::CheckLaunch(check) => {
                 let refusal = refusals::answer(&self.cluster, &check);
                 self.deliver(Input::LaunchChecked(check, refusal));
+            }
+            Effect::Examine(examination) => {
+                let answer = self.watches.examine(&examination, &self.cluster);
+                // The stop of a failed release owes no minimum health.
+                if answer.as_ref().is_some_and(|changes| changes.paths.is_empty()) {
+                    self.checker.killed.extend(examination.tasks.clone());
+                }
+                self.cluster.events.push_back(Input::Examined(examination, answer));
             }
             Effect::ListAgents => self.images.survey_at(self.cluster.now_ms),
             Effect::CallAgent(call) => self.images.start(call, &self.cluster, &self.scheduler),

@@ -75,7 +75,7 @@ pub(super) fn build(app: &App, launch: &Launch, ports: &[Port<'_>]) -> Option<v1
     let networks = app.networks.iter().filter(|network| network.mode != NetworkMode::Host);
     // A persistent volume is one of the task's resources.
     let volumes = container.volumes.iter().filter(|volume| volume.persistent.is_none());
-    let views = app.mounts().iter().map(|mount| views::volume(mount, launch));
+    let views = app.mounts().iter().map(|mount| views::volume(app, mount, launch));
     let mut info = v1::ContainerInfo {
         r#type: Type::Mesos as i32,
         // On the host's network, programs expect a name that other machines can resolve.

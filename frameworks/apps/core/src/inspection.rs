@@ -1,0 +1,308 @@
+//! Finds out whether a failed release has changed its volumes. If not, the old release may return.
+//!
+//! 1. The apps with new code on the volumes neither start nor replace instances.
+//! 2. Their agents examine the volumes. A change or a doubt ends the inspection of an app, and of
+//!    the apps that share its volumes. Nothing has been stopped so far.
+//! 3. The new tasks that still run are stopped, because they could write after the answer.
+//! 4. The agents examine those volumes again.
+//!
+//! An inspection is not stored. The next leader sees the same failure, and inspects again.
+
+mod findings;
+mod writer;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use mezzo_apps_model::project::ReleaseId;
+use mezzo_apps_model::{PathId, Timestamp};
+use mezzo_proto::v1::agent::VolumeChanges;
+use mezzo_types::AgentId;
+
+pub(crate) use self::findings::Findings;
+use self::findings::Obstacle;
+pub(crate) use self::writer::Writer;
+use crate::context::Context;
+use crate::timers::Timer;
+use crate::workloads::Workloads;
+use crate::{Effect, Examination};
+
+/// Time for the answers of one round, and for a stop beyond its grace period. An agent examines a
+/// volume for at most 20 s.
+const PATIENCE: Duration = Duration::from_secs(60);
+/// Time after which an agent without a final answer is asked again.
+const RETRY_DELAY: Duration = Duration::from_millis(500);
+
+/// The failure of an app's deployment.
+pub(crate) struct FailedRelease {
+    pub app: PathId,
+    /// The app's `lastConfigChangeAt`.
+    pub release: Timestamp,
+    pub reason: String,
+    /// The task whose logs may show the cause.
+    pub task: Option<String>,
+    /// True if the instances run, and only a check that kills nothing has failed.
+    pub is_only_unhealthy: bool,
+}
+
+impl FailedRelease {
+    /// Returns whether the instances stay, because they may be in the middle of a migration.
+    pub fn keeps_running(&self, findings: &Findings) -> bool {
+        self.is_only_unhealthy && !findings.is_unchanged(&self.app)
+    }
+}
+
+/// The next thing that the scheduler must do for an inspection.
+pub(crate) enum Step {
+    Wait,
+    /// Decide which apps return, and call [`Inspection::stop_writers`].
+    Choose,
+    /// React to the failure with the findings.
+    Conclude,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Stage {
+    FirstRound,
+    Stopping,
+    SecondRound,
+}
+
+/// A question without a final answer.
+struct Question {
+    examination: Examination,
+    /// The monotonic time of the next attempt; `None` while an answer is awaited.
+    due_ns: Option<u64>,
+    /// True if a launch was on its way at the last attempt, so that the agent may not have known it.
+    was_early: bool,
+}
+
+pub(crate) struct Inspection {
+    pub failed: FailedRelease,
+    /// The open release of the failed app.
+    pub release: Option<ReleaseId>,
+    /// All apps of the failed change. Their own failures wait for this inspection.
+    pub members: BTreeSet<PathId>,
+    writers: BTreeMap<PathId, Writer>,
+    obstacles: BTreeMap<PathId, Obstacle>,
+    /// The writers whose tasks could still write.
+    running: BTreeSet<PathId>,
+    questions: BTreeMap<(PathId, AgentId), Question>,
+    stage: Stage,
+    deadline_ns: u64,
+}
+
+impl Inspection {
+    /// Begins to inspect the `subjects`, and the `candidates` that share volumes with them.
+    pub fn new(
+        failed: FailedRelease,
+        release: Option<ReleaseId>,
+        candidates: BTreeMap<PathId, Option<Writer>>,
+        subjects: &BTreeSet<PathId>,
+        workloads: &Workloads,
+        cx: &mut Context,
+    ) -> Inspection {
+        let members = candidates.keys().cloned().collect();
+        let mut writers =
+            BTreeMap::from_iter(candidates.into_iter().filter_map(|(id, app)| Some((id, app?))));
+        let connected = connected(&writers, subjects.iter());
+        writers.retain(|id, _| connected.contains_key(id));
+
+        let mut inspection = Inspection {
+            failed,
+            release,
+            members,
+            writers,
+            obstacles: BTreeMap::new(),
+            running: BTreeSet::new(),
+            questions: BTreeMap::new(),
+            stage: Stage::FirstRound,
+            deadline_ns: 0,
+        };
+        inspection.begin_round(Vec::from_iter(inspection.writers.keys().cloned()), workloads, cx);
+        inspection
+    }
+
+    /// Returns whether an app must neither start nor replace instances.
+    pub fn freezes(&self, id: &PathId) -> bool {
+        self.failed.app == *id || self.writers.contains_key(id)
+    }
+
+    /// Returns whether the writers still have the inspected releases, and may be stopped.
+    pub fn is_current(&self, workloads: &Workloads, cx: &Context) -> bool {
+        self.writers.iter().all(|(id, writer)| {
+            !cx.engine.holds.contains(id) && workloads.get(id).is_some_and(|app| writer.is_in(app))
+        })
+    }
+
+    /// Returns the findings so far. They are final once the inspection has concluded.
+    pub fn findings(&self) -> Findings {
+        let mut findings = Findings::default();
+        let origins = connected(&self.writers, self.obstacles.keys());
+        for id in self.writers.keys() {
+            let origin = origins.get(id).and_then(|origin| self.obstacles.get_key_value(origin));
+            findings.insert(id, origin);
+        }
+        findings
+    }
+
+    /// Asks the questions that are due.
+    pub fn advance(&mut self, workloads: &Workloads, cx: &mut Context) -> Step {
+        let is_late = cx.now.mono_ns >= self.deadline_ns;
+        if self.stage == Stage::Stopping {
+            let has_tasks = |id: &&PathId| !self.writers[*id].live_instances(workloads).is_empty();
+            let stopping = Vec::from_iter(self.running.iter().filter(has_tasks).cloned());
+            if !stopping.is_empty() && !is_late {
+                return self.wait(cx);
+            }
+
+            self.obstacles.extend(stopping.into_iter().map(|id| (id, Obstacle::NoStop)));
+            self.stage = Stage::SecondRound;
+            let stopped = std::mem::take(&mut self.running);
+            self.begin_round(stopped, workloads, cx);
+        } else if is_late {
+            for (id, _) in std::mem::take(&mut self.questions).into_keys() {
+                self.obstacles.entry(id).or_insert(Obstacle::Silence);
+            }
+        }
+
+        let findings = self.findings();
+        self.questions.retain(|(id, _), _| findings.is_unchanged(id));
+        if self.questions.is_empty() {
+            return if self.stage == Stage::FirstRound { Step::Choose } else { Step::Conclude };
+        }
+
+        for ((id, _), question) in &mut self.questions {
+            if question.due_ns.take_if(|due_ns| *due_ns <= cx.now.mono_ns).is_some() {
+                question.was_early = self.writers[id].is_launching(workloads);
+                cx.ask(Effect::Examine(question.examination.clone()));
+            }
+        }
+        self.wait(cx)
+    }
+
+    /// Takes the answer of an agent; `None` if the call has failed.
+    pub fn answer(&mut self, asked: &Examination, answer: Option<&VolumeChanges>, cx: &Context) {
+        let key = (asked.app.clone(), asked.agent.clone());
+        let Some(question) = self.questions.get_mut(&key) else { return };
+        if question.examination != *asked {
+            return;
+        }
+
+        let is_final = |changes: &&VolumeChanges| match Obstacle::of(changes) {
+            Some(Obstacle::Doubt(_)) => !question.was_early,
+            Some(_) => true,
+            // An agent reports the end of a task before it has killed the task's other processes.
+            None => !changes.is_running || self.stage == Stage::FirstRound,
+        };
+        let Some(changes) = answer.filter(is_final) else {
+            question.due_ns = Some(cx.now.plus(RETRY_DELAY));
+            return;
+        };
+
+        self.questions.remove(&key);
+        if let Some(obstacle) = Obstacle::of(changes) {
+            self.obstacles.entry(asked.app.clone()).or_insert(obstacle);
+        } else if changes.is_running {
+            self.running.insert(asked.app.clone());
+        }
+    }
+
+    /// Gives up the running writers that must not be stopped: those that would not return, those
+    /// that could not start again, and working servers, unless that keeps a site down. Returns
+    /// false if the findings have stayed the same.
+    pub fn spare_writers(
+        &mut self,
+        returning: &BTreeSet<PathId>,
+        workloads: &Workloads,
+        cx: &Context,
+    ) -> bool {
+        let findings = self.findings();
+        self.running.retain(|id| findings.is_unchanged(id));
+
+        let is_site_down = workloads.get(&self.failed.app).is_some_and(|failed| {
+            let has_old_instance = failed.instances().any(|instance| {
+                instance.is_ready() && instance.app.config_version() != self.failed.release
+            });
+            !failed.app().mezzo.routes.is_empty() && !has_old_instance
+        });
+        let may_stop = |id: &PathId| {
+            let writer = &self.writers[id];
+            returning.contains(id)
+                && writer.may_stop(workloads, cx)
+                && (is_site_down || !writer.is_highly_available(workloads))
+        };
+        let spared = Vec::from_iter(self.running.iter().filter(|id| !may_stop(id)).cloned());
+        self.obstacles.extend(spared.iter().map(|id| (id.clone(), Obstacle::Running)));
+        !spared.is_empty()
+    }
+
+    /// Stops the new tasks of the remaining writers.
+    pub fn stop_writers(&mut self, workloads: &mut Workloads, cx: &mut Context) {
+        let mut stop_time = Duration::ZERO;
+        for id in &self.running {
+            let writer = &self.writers[id];
+            let live = writer.live_instances(workloads).into_iter();
+            let ids = Vec::from_iter(live.map(|instance| instance.id.clone()));
+            workloads.change(id, |workload| workload.suspend(&ids, cx));
+            stop_time = stop_time.max(writer.stop_time());
+        }
+
+        self.stage = Stage::Stopping;
+        self.deadline_ns = cx.now.plus(stop_time.saturating_add(PATIENCE));
+    }
+
+    fn begin_round(
+        &mut self,
+        apps: impl IntoIterator<Item = PathId>,
+        workloads: &Workloads,
+        cx: &mut Context,
+    ) {
+        self.deadline_ns = cx.now.plus(PATIENCE);
+        for app in apps {
+            let tasks = match self.writers[&app].tasks(workloads) {
+                Ok(tasks) => tasks,
+                Err(obstacle) => {
+                    self.obstacles.insert(app, obstacle);
+                    continue;
+                }
+            };
+
+            for (agent, tasks) in tasks {
+                let key = (app.clone(), agent.clone());
+                let round = cx.ids.next_uuid();
+                let examination = Examination { app: app.clone(), agent, tasks, round };
+                let question = Question { examination, due_ns: Some(0), was_early: false };
+                self.questions.insert(key, question);
+            }
+        }
+    }
+
+    fn wait(&self, cx: &mut Context) -> Step {
+        let retries = self.questions.values().filter_map(|question| question.due_ns);
+        let next_ns = retries.fold(self.deadline_ns, u64::min);
+        let delay = Duration::from_nanos(next_ns.saturating_sub(cx.now.mono_ns));
+        cx.set_timer(Timer::Inspection(self.failed.app.clone()), Some(delay));
+        Step::Wait
+    }
+}
+
+/// Returns the writers that share volumes with any of `origins`, also through other writers, each
+/// with that origin.
+fn connected<'a>(
+    writers: &BTreeMap<PathId, Writer>,
+    origins: impl Iterator<Item = &'a PathId>,
+) -> BTreeMap<PathId, PathId> {
+    let mut found = BTreeMap::from_iter(origins.map(|id| (id.clone(), id.clone())));
+    let mut pending = Vec::from_iter(found.clone());
+    while let Some((id, origin)) = pending.pop() {
+        let Some(writer) = writers.get(&id) else { continue };
+        for (other_id, other) in writers {
+            if !found.contains_key(other_id) && writer.shares_volume_with(other) {
+                found.insert(other_id.clone(), origin.clone());
+                pending.push((other_id.clone(), origin.clone()));
+            }
+        }
+    }
+    found
+}
