@@ -9,8 +9,8 @@ use mezzo_limits::Rate;
 /// streamed.
 pub(crate) const BUFFER_BYTES: usize = 64 << 10;
 
-/// Maximum number of backends that a request may reach. It limits the harm of a request that crashes
-/// its backend.
+/// Maximum number of backends that a request may reach. It limits the harm of a request that
+/// crashes its backend.
 pub(crate) const DELIVERIES_MAX: usize = 2;
 
 /// Maximum number of connections on which a request is tried, including the connections that close

@@ -476,7 +476,7 @@ impl Containerizer {
         self.shared.problems.set(ProblemKind::UnprotectedPorts, Some(remedy));
     }
 
-    /// Adds to the [`problems`](Self::problems) that the store's disk is full, or ends that problem.
+    /// Begins or ends the [problem](Self::problems) that the store's disk is full.
     pub fn report_full_disk(&self, message: Option<String>) {
         self.shared.problems.set(ProblemKind::FullDisk, message);
     }

@@ -9,6 +9,7 @@
 //! | `embedded_router` | the router in this process |
 //! | `api` | handlers of `/v2` and of Mezzo's own API, and their permissions |
 //! | `view`, `json` | Marathon's JSON, and helpers that write it |
+//! | `declared_images` | the `VOLUME`s of images that no definition records |
 //! | `endpoints` | addresses of instances |
 //! | `routers` | the routers' reports, and waiting for them |
 //! | `tls` | certificates of routes, from ACME and from secrets |
@@ -19,12 +20,12 @@
 //! | `metrics` | counters and gauges |
 
 mod api;
+mod declared_images;
 mod embedded_router;
 mod endpoints;
 mod error;
 mod flags;
 mod health;
-mod inspections;
 mod json;
 mod leader;
 mod listings;

@@ -10,7 +10,7 @@ use mezzo_scheduler_shell::{self as shell, PortChoice, Replica};
 use mezzo_telemetry::Heartbeat;
 use tokio::sync::oneshot;
 
-use crate::inspections::Inspections;
+use crate::declared_images::DeclaredImages;
 use crate::leader::Apps;
 use crate::listings::Listings;
 use crate::master_hosts::MasterHosts;
@@ -26,7 +26,7 @@ pub(crate) struct Node {
     pub(crate) metrics: Instruments,
     pub(crate) master_hosts: MasterHosts,
     pub(crate) listings: Listings,
-    pub(crate) inspections: Inspections,
+    pub(crate) declared_images: DeclaredImages,
     pub(crate) routers: Routers,
 }
 
@@ -75,7 +75,7 @@ impl Server {
             flags,
             master_hosts,
             listings: Listings::default(),
-            inspections: Inspections::default(),
+            declared_images: DeclaredImages::default(),
             metrics,
         };
         Ok(Server { node: Arc::new(node), shell, router })

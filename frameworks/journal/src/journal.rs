@@ -124,8 +124,8 @@ impl Journal {
         self.record_in(now, None, note);
     }
 
-    /// Counts a fact in the entry `earlier`, which takes its description. Without that entry, records
-    /// the fact as usual. Returns the id of the entry that has the fact.
+    /// Counts a fact in the entry `earlier`, which takes its description. Without that entry,
+    /// records the fact as usual. Returns the id of the entry that has the fact.
     pub(crate) fn record_in(&mut self, now: Now, earlier: Option<&str>, note: Note) -> String {
         let new = self.new_entry(now, note);
         let entry = match earlier.and_then(|id| self.get(id)) {

@@ -370,6 +370,7 @@ export type Extensions = {
   maxFailures?: number;
   onFailure?: OnFailure;
   minHealthyTime?: Seconds;
+  checkResponses?: boolean;
   canary?: number;
   promote?: Promote;
   resizeInPlace?: boolean;

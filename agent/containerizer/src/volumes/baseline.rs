@@ -149,7 +149,9 @@ impl Baseline {
         let volume = File::open(&self.tree.volume)?;
         let mut pending = Pending::default();
         pending.push(PathBuf::new())?;
-        while let Some(path) = pending.pop().filter(|_| !changes.has_more) {
+        while !changes.has_more
+            && let Some(path) = pending.pop()
+        {
             match self.tree.open(&volume, &path)? {
                 Some(opened) if opened.metadata()?.is_dir() => {
                     self.examine_directory(&opened, &path, deadline, &mut pending, changes)?;

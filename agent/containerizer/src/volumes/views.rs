@@ -89,8 +89,10 @@ impl View<'_> {
 
     /// Returns the image's directory, if the view asks for its files.
     fn image_files(&self) -> Option<DirectoryCopy<'_>> {
-        let covered = self.covered.as_ref().filter(|_| self.request.copy_image)?;
-        Some(DirectoryCopy { layers: covered.layers.clone(), ..*covered })
+        let covered = self.covered.as_ref()?;
+        self.request
+            .copy_image
+            .then(|| DirectoryCopy { layers: covered.layers.clone(), ..*covered })
     }
 
     /// Returns the kind of file to create if the subpath is missing.

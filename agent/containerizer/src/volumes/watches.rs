@@ -225,5 +225,8 @@ fn examine_all(watches: Vec<Watch>, changes: &mut Changes) -> Result<(), Doubt> 
     }
 
     let deadline = Instant::now() + EXAMINATION_TIME_MAX;
-    earliest.values().try_for_each(|baseline| baseline.examine(deadline, changes))
+    for baseline in earliest.values() {
+        baseline.examine(deadline, changes)?;
+    }
+    Ok(())
 }

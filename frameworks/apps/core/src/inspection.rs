@@ -73,7 +73,7 @@ struct Question {
     examination: Examination,
     /// The monotonic time of the next attempt; `None` while an answer is awaited.
     due_ns: Option<u64>,
-    /// True if a launch was on its way at the last attempt, so that the agent may not have known it.
+    /// True if a launch was on its way at the last attempt, so the agent may not have known it.
     was_early: bool,
 }
 

@@ -63,7 +63,7 @@ pub enum Input {
     /// The answer to [`Effect::Pull`], with the reason why the agent cannot get an image. An agent
     /// that is too old for the call counts as a success.
     Pulled(Pull, Result<(), String>),
-    /// The answer to [`Effect::CheckLaunch`]: the agent's reason for a refusal, if it has given one.
+    /// The answer to [`Effect::CheckLaunch`]: the agent's reason for a refusal, if any.
     LaunchChecked(LaunchCheck, Option<String>),
     /// The answer to [`Effect::Examine`]; `None` if the agent has not answered.
     Examined(Examination, Option<v1::agent::VolumeChanges>),

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use mezzo_apps_model::{App, PathId, UnkeptVolumes, VolumeAudit};
 
 use super::{Call, Permissions, Reply, response};
-use crate::inspections::Subject;
+use crate::declared_images::Subject;
 use crate::leader::{Handle, State};
 use crate::server::Node;
 
@@ -22,7 +22,7 @@ pub(super) async fn audit(node: &Node, leader: &Handle, call: Call) -> Reply {
     let (known, open): (Vec<_>, _) =
         subjects.into_iter().partition(|subject| subject.app.declared_image().is_some());
     let mut images = Vec::from_iter(known.iter().map(|it| it.app.declared_image().cloned()));
-    images.extend(node.inspections.get(&leader.master, &open, &all).await);
+    images.extend(node.declared_images.get(&leader.master, &open, &all).await);
 
     let mut audit = VolumeAudit::default();
     for (Subject { app, agent }, image) in known.iter().chain(&open).zip(images) {

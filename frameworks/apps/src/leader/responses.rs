@@ -19,11 +19,10 @@ impl State {
     /// Tells the core the latest traffic of an app, and whether routers will compare its releases.
     pub(super) fn read_traffic(&mut self, id: PathId) {
         let now = Instant::now();
-        let traffic = self
-            .node
-            .routers
-            .read(|fleet| fleet.may_have_routers(now).then(|| fleet.counters.latest(now, &id)));
-        let traffic = traffic.filter(|_| is_comparable(&self.core, &id));
+        let is_comparable = is_comparable(&self.core, &id);
+        let traffic = self.node.routers.read(|fleet| {
+            (is_comparable && fleet.may_have_routers(now)).then(|| fleet.counters.latest(now, &id))
+        });
         self.core.handle(self.now(), Input::Traffic(id, traffic));
     }
 }

@@ -133,7 +133,8 @@ impl RouteView<'_> {
     pub(crate) fn warning(&self, id: &PathId) -> Option<String> {
         let core = &self.state.core;
         let errors = || route_errors(self.state, core.catalog().app(id)?);
-        self.outage(id).or_else(errors).filter(|_| core.ready_count(id) > 0)
+        let warning = self.outage(id).or_else(errors)?;
+        (core.ready_count(id) > 0).then_some(warning)
     }
 
     /// Returns whether the check of the routers reports the cause of an app's errors.

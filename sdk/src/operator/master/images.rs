@@ -114,8 +114,8 @@ impl Master {
         Ok(())
     }
 
-    /// Returns the reason why `agent` would now refuse a launch in `role`, if it knows one. The call
-    /// ends within 10 s.
+    /// Returns the reason why `agent` would now refuse a launch in `role`, if it knows one. The
+    /// call ends within 10 s.
     ///
     /// # Errors
     /// The agent has not answered the question.

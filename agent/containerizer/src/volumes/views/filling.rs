@@ -237,7 +237,8 @@ impl<'a> Filling<'a> {
             }
 
             let Lookup::Found(existing) = to.find(&name)? else { continue };
-            let (copy, original) = (entry.metadata()?, existing.metadata()?);
+            let copy = entry.metadata()?;
+            let original = existing.metadata()?;
             if !copy.is_dir() || !original.is_dir() {
                 continue;
             }

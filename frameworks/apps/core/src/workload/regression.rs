@@ -113,25 +113,29 @@ impl Regression {
     pub fn find(new: &Responses, baseline: &Baseline) -> Option<Regression> {
         let old = &baseline.responses;
         let between = |new_counts, old_counts: Option<Counts>| {
-            let old = old_counts.filter(|_| nearly_all_fail(new_counts))?;
-            Some(Regression { new: new_counts, old, status: new.error_status })
+            let regression =
+                Regression { new: new_counts, old: old_counts?, status: new.error_status };
+            nearly_all_fail(new_counts).then_some(regression)
         };
         let on_route_path = between(route_path(new), working(route_path(old)));
 
         let others = without_worst_path(new);
         if others.requests >= VISITS_MIN {
-            let on_all_paths = between(visits(new), baseline.served(without_worst_path(old)));
-            return on_all_paths.or(on_route_path).filter(|_| nearly_all_fail(others));
+            if !nearly_all_fail(others) {
+                return None;
+            }
+            return between(visits(new), baseline.served(without_worst_path(old)))
+                .or(on_route_path);
         }
 
         // One broken path is a broken release only if nothing else is known to work.
         let has_success =
             others.errors < others.requests || new.gets.iter().any(|status| *status < 400);
-        let only_path = worst_path(new).filter(|(_, counts)| counts.requests >= VISITS_MIN);
-        let on_only_path = only_path.filter(|_| !has_success).and_then(|(path, counts)| {
-            between(counts, baseline.served(old.visits.get(&path).copied().unwrap_or_default()))
-        });
-        on_route_path.or(on_only_path)
+        if on_route_path.is_some() || has_success {
+            return on_route_path;
+        }
+        let (path, counts) = worst_path(new).filter(|(_, counts)| counts.requests >= VISITS_MIN)?;
+        between(counts, baseline.served(old.visits.get(&path).copied().unwrap_or_default()))
     }
 }
 

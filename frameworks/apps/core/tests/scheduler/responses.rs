@@ -65,7 +65,9 @@ fn outcomes(command: &str, router: &Router) -> [DeploymentState; 2] {
 /// Returns the milliseconds that a good release takes.
 fn duration_ms(fields: &Value, mut router: Router, has_router: bool) -> u64 {
     let mut world = serving(2, fields, &router);
-    world.traffic = world.traffic.filter(|_| has_router);
+    if !has_router {
+        world.traffic = None;
+    }
     let start_ms = world.cluster.now_ms;
 
     let plan = update(&mut world, json!({"cmd": "v2"}));

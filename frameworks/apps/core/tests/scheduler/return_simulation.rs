@@ -9,7 +9,6 @@ use std::panic::catch_unwind;
 use mezzo_apps_core::{Config, Source};
 use serde_json::{Value, json};
 
-use crate::cluster::ClusterExt;
 use crate::inspections::user;
 use crate::projects::file;
 use crate::simulation::{AGENTS, chosen_seed, end_faults, fault, pick};

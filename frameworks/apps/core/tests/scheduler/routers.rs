@@ -56,7 +56,7 @@ impl Router {
     }
 
     fn report(&mut self, world: &mut World, app: &PathId) {
-        let Some(releases) = world.scheduler.compared(app).filter(|_| !self.is_silent) else {
+        let (Some(releases), false) = (world.scheduler.compared(app), self.is_silent) else {
             self.served = [None; 2];
             return;
         };
@@ -69,7 +69,9 @@ impl Router {
             let is_first = std::mem::replace(&mut self.served[side], served) != served;
 
             let mut responses = Responses::default();
-            if let Some(backend) = backend.filter(|_| is_due || is_first) {
+            if let Some(backend) = backend
+                && (is_due || is_first)
+            {
                 let time = world.now().into();
                 responses.add_get(self.status(backend, Responses::ROUTE_PATH, time));
                 if is_due {

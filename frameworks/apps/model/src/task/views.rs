@@ -36,7 +36,7 @@ fn user(app: &App) -> Option<String> {
 
 pub(super) fn volume(app: &App, mount: &ProjectMount, launch: &Launch) -> v1::Volume {
     let is_first = app.mounts().iter().find(|other| other.name == mount.name) == Some(mount);
-    let seeds = launch.seeds.get(&mount.name).filter(|_| is_first);
+    let seeds = if is_first { launch.seeds.get(&mount.name) } else { None };
     let view = View {
         persistence_id: launch.volumes.get(&mount.name).cloned().unwrap_or_default(),
         subpath: mount.subpath.clone(),

@@ -30,7 +30,7 @@ pub(crate) struct Subject {
 
 /// Has at most one entry for each app.
 #[derive(Default)]
-pub(crate) struct Inspections {
+pub(crate) struct DeclaredImages {
     entries: Mutex<BTreeMap<Key, Inspection>>,
 }
 
@@ -40,7 +40,7 @@ struct Inspection {
     answer: Option<DeclaredImage>,
 }
 
-impl Inspections {
+impl DeclaredImages {
     /// Returns the settings of each subject's image, as far as they are known. Forgets the images
     /// that none of `all_apps` has.
     pub(crate) async fn get(
