@@ -37,8 +37,8 @@ pub(super) struct DeployFlags {
     pub(super) dry_run: bool,
 
     /// Replace a release that is still making progress, and make the change even if it breaks an
-    /// HTTPS site, isolates a project from its clients, loses the files of tasks from Mezzo 0.2, or
-    /// lets a Compose service wait for room.
+    /// HTTPS site, isolates a project from its clients, leaves the data of a VOLUME behind, loses
+    /// the files of tasks from Mezzo 0.2, or lets a Compose service wait for room.
     #[arg(long)]
     pub(super) force: bool,
 

@@ -88,7 +88,11 @@ pub(crate) async fn run(global: &Global, mut arguments: RunArguments) -> Result<
     }
     locate_built_image(global, &mut arguments).await?;
     secrets::check(global, &mut arguments).await?;
-    if !arguments.has_role(global) && arguments.secret_references().is_empty() {
+    // Secrets and named volumes belong to a role.
+    if !arguments.has_role(global)
+        && arguments.secret_references().is_empty()
+        && arguments.container.volume_names().is_empty()
+    {
         arguments.role = arguments.network.role_that_apps_admit(global).await;
     }
     let role = arguments.role(global).to_owned();

@@ -47,8 +47,8 @@ fn remedy(UnkeptVolumes { app, paths, can_keep, is_compose_service }: &UnkeptVol
     };
     if !can_keep {
         return format!(
-            "the app cannot have volumes of its project, so mount an external volume or a path of \
-             the agents there; if the files may be lost, {silence}"
+            "the scheduler cannot add a volume there, so mount an external volume or a path of the \
+             agents; if the files may be lost, {silence}"
         );
     }
 

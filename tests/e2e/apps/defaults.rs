@@ -154,7 +154,7 @@ fn status_names_unkept_volumes_and_its_commands_keep_the_files() {
     let container = json!({"docker": {"image": laptop.image}});
     for id in ["/cache", "/db"] {
         let settings = json!({"minHealthyTime": 0});
-        let app = json!({"id": id, "cpus": 0.1, "container": container, "mezzo": settings});
+        let app = json!({"id": id, "cmd": "sleep 1000", "cpus": 0.1, "container": container, "mezzo": settings});
         laptop.post("/v2/apps", &app);
     }
     laptop.run("mezzo app create kept --image $IMAGE --wait");

@@ -76,6 +76,6 @@ fn only_a_stop_that_ends_with_sigkill_is_an_event() {
     }
 
     let of_deaf = fixture.mezzo(&["events", "deaf"]);
-    assert!(of_deaf.contains("instance 0 got SIGKILL"), "{of_deaf}");
+    assert!(of_deaf.contains("an instance got SIGKILL"), "{of_deaf}");
     assert!(!fixture.mezzo(&["events", "polite"]).contains("SIGKILL"));
 }

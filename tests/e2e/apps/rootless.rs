@@ -89,10 +89,7 @@ fn commands_run_as_the_user_and_leave_no_process() {
         &home.run_as(OWNER, "mezzo run --image busybox -- true"),
         "start `mezzo dev` with sudo",
     );
-    assert_failed(
-        &home.run_as(OWNER, "mezzo app create db --image busybox"),
-        "start `mezzo dev` with sudo",
-    );
+    assert_failed(&home.run_as(OWNER, "mezzo app create db --image busybox"), "start it with sudo");
 
     let stubborn = r#"trap "" TERM; setsid sleep 1000 & echo $!; wait"#;
     home.run(&format!("mezzo run --detach --name stubborn --grace 100ms -- sh -c '{stubborn}'"));

@@ -1,4 +1,4 @@
-//! Broken releases of a site with uploads.
+//! Broken releases of sites, with and without uploads.
 
 use anyhow::{Result, ensure};
 use mezzo_tests_harness::retry;
@@ -18,6 +18,18 @@ services:
     x-mezzo: {routes: [uploads.test], minHealthyTime: 0, preStop: {wait: 0}, progressDeadline: 10}
 "#;
 
+const PAGE: &str = r##"
+services:
+  web:
+    <<: *base
+    command: >-
+      sh -c 'mkdir /tmp/cgi-bin; cd /tmp/cgi-bin; echo "#!/bin/sh" >index.cgi; chmod +x index.cgi;
+      echo "echo Status: ${STATUS:-200} X; echo" >>index.cgi; exec httpd -f -p 8000 -h /tmp'
+    init: true
+    expose: [8000]
+    x-mezzo: {routes: [page.test], minHealthyTime: 0, checkResponses: true}
+"##;
+
 /// Deploys the working release, and uploads a file.
 fn open(shop: &Checkout) -> Result<()> {
     shop.apply(&[])?;
@@ -34,6 +46,21 @@ fn await_old_release(shop: &Checkout) -> Result<()> {
     let script = "wget -qO- 127.0.0.1:8000; cat /media/photo";
     assert_eq!(retry("the old release", || shop.exec("web", script))?, "old photo");
     Ok(())
+}
+
+#[test]
+fn project_returns_from_server_errors_unless_its_service_opts_out() -> Result<()> {
+    Checkout::with(PAGE, |shop| {
+        shop.apply(&[])?;
+        shop.laptop.set_variable("STATUS", "500");
+        let error = shop.apply(&[]).expect_err("the release should fail").to_string();
+        ensure!(error.contains("release 2 of /shop failed and was rolled back"), "{error}");
+        ensure!(error.contains("the new release answered"), "{error}");
+
+        let file = std::fs::read_to_string(shop.path("compose.yaml"))?;
+        shop.write("compose.yaml", &file.replace("checkResponses: true", "checkResponses: false"))?;
+        shop.apply(&[]).map(drop)
+    })
 }
 
 #[test]
@@ -63,17 +90,17 @@ fn release_that_has_changed_files_pauses_and_names_them() -> Result<()> {
 }
 
 #[test]
-fn release_that_writes_while_it_stops_pauses() -> Result<()> {
+fn release_that_writes_while_it_stops_stays() -> Result<()> {
     Checkout::with(UPLOADS, |shop| {
         open(shop)?;
         let error = break_with(shop, r#"trap "touch /media/late; exit" TERM; sleep 1000 & wait"#);
-        ensure!(error.contains("paused") && error.contains("/media/late"), "{error}");
+        ensure!(!error.contains("rolled back") && error.contains("/media/late"), "{error}");
         Ok(())
     })
 }
 
 #[test]
-fn release_pauses_if_its_agent_has_restarted() -> Result<()> {
+fn release_stays_if_its_agent_has_restarted() -> Result<()> {
     Checkout::with(UPLOADS, |shop| {
         open(shop)?;
         shop.laptop.set_variable("START", "touch /tmp/new; exec sleep 1000");
@@ -83,11 +110,12 @@ fn release_pauses_if_its_agent_has_restarted() -> Result<()> {
 
         shop.agents[0].stop()?;
         shop.agents[0].start_again()?;
-        retry("the pause", || {
-            let explanation = shop.laptop.run(&["app", "explain", "web"])?;
-            ensure!(explanation.contains("because it has restarted"), "{explanation}");
+        retry("the failure", || {
+            let project = shop.laptop.run(&["app", "show", "/shop"])?;
+            ensure!(project.contains("because it has restarted"), "{project}");
             Ok(())
-        })
+        })?;
+        shop.exec("web", "test -e /tmp/new").map(drop)
     })
 }
 

@@ -49,7 +49,7 @@ fn service_that_is_added_later_brings_only_the_files_that_the_volume_never_had()
     Checkout::with("", |shop| {
         let image = push_server(shop)?;
         let create = |name: &str, flags: &str, script: &str| {
-            let line = format!("app create shop/{name} --mem 64 --wait {flags} -- sh -c");
+            let line = format!("app create site/{name} --mem 64 --wait {flags} -- sh -c");
             let script = format!("{script}; exec sleep 1000");
             shop.laptop.run(&Vec::from_iter(line.split(' ').chain([script.as_str()])))
         };
@@ -61,7 +61,7 @@ fn service_that_is_added_later_brings_only_the_files_that_the_volume_never_had()
         create("reader", &format!("{server}:ro"), "true")?;
 
         let script = "cd /etc/server; ls; cat server.conf";
-        assert_eq!(shop.exec("reader", script)?, "server.conf sites mine");
+        assert_eq!(shop.exec("site/reader", script)?, "server.conf sites mine");
         Ok(())
     })
 }

@@ -353,7 +353,7 @@ fn join(
         }
     }
 
-    // A later release may be the first with files for a directory that is still empty.
+    // Each launch fills an empty directory, as in Docker.
     match view.image_files() {
         Some(files) if source.is_empty_directory()? => filling.copy(&files, view.subpath()),
         _ => Ok(()),

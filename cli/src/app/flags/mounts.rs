@@ -28,7 +28,7 @@ pub(super) struct MountFlags {
     temporary: Vec<String>,
 
     /// Give each VOLUME of the image a volume, which ties each instance to its agent [default:
-    /// true]
+    /// true; false for a job]
     #[arg(long, value_name = "BOOL", conflicts_with = "temporary")]
     #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     keep_volumes: Option<bool>,

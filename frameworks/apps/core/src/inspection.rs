@@ -108,12 +108,17 @@ impl Inspection {
         let connected = connected(&writers, subjects.iter());
         writers.retain(|id, _| connected.contains_key(id));
 
+        let partners = writers.iter().filter_map(|(id, writer)| {
+            Some((id.clone(), Obstacle::Partner(writer.unexamined_partner(&writers, workloads)?)))
+        });
+        let obstacles = partners.collect();
+
         let mut inspection = Inspection {
             failed,
             release,
             members,
             writers,
-            obstacles: BTreeMap::new(),
+            obstacles,
             running: BTreeSet::new(),
             questions: BTreeMap::new(),
             stage: Stage::FirstRound,

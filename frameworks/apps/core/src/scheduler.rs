@@ -202,8 +202,10 @@ impl Scheduler {
                 self.workloads.change(&id, |workload| workload.set_traffic(traffic));
             }
             Input::Responses(id, sample) => {
-                self.workloads
-                    .change(&id, |workload| workload.record_responses(sample, &mut self.cx));
+                let has_starting_peer = self.has_starting_peer(&id);
+                self.workloads.change(&id, |workload| {
+                    workload.record_responses(sample, has_starting_peer, &mut self.cx);
+                });
             }
             Input::Usage(usage) => self.apply_usage(&usage),
             Input::Disks(reading) => self.cx.growth.observe(now, reading, &mut self.cx.volumes),

@@ -449,9 +449,13 @@ impl Workload {
         }
     }
 
-    pub fn record_responses(&mut self, sample: Sample, cx: &mut Context) {
+    /// `has_starting_peer` is true while another app of the deployment may cause errors.
+    pub fn record_responses(&mut self, sample: Sample, has_starting_peer: bool, cx: &mut Context) {
+        // Old instances that stay would fail without that peer too, which excuses the new release.
+        let is_disturbed =
+            has_starting_peer && min_healthy_in_update(self.app(), self.app().instances) == 0;
         if let Some(check) = &mut self.record.response_check
-            && check.record(sample, &mut self.instances, cx)
+            && check.record(sample, is_disturbed, &mut self.instances, cx)
         {
             self.save(cx);
         }

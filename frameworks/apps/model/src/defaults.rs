@@ -3,7 +3,7 @@
 //!
 //! | Field | Default | Differs for Compose, because |
 //! |---|---|---|
-//! | Image's `VOLUME` | A volume for each instance | |
+//! | Image's `VOLUME` | A volume for each instance, except of a job | Also for a job, which is a service there |
 //! | Time to stop | [`GRACE_SECONDS`], or [`DATA_GRACE_SECONDS`] with data | |
 //! | Update of replicas that share a volume | New instances start first | |
 //! | Update with other data | An old instance stops first | |
@@ -167,7 +167,7 @@ impl Omissions {
         }
 
         let gains_image = app.image().is_some() && old.is_none_or(|old| old.image().is_none());
-        if self.image_volumes && gains_image && app.gang().is_none() {
+        if self.image_volumes && gains_image && app.mezzo.job.is_none() {
             app.mezzo.image_volumes.get_or_insert_with(ImageVolumes::default);
         }
 

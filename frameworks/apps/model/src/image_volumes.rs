@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::path::{Component, Path};
 
 use mezzo_proto::v1::master::ImageDetails;
+use mezzo_types::VolumeSource;
 use serde::{Deserialize, Serialize};
 
 use crate::{App, COMPOSE_SERVICE_LABEL, DockerCheck, PathId, ProjectMount};
@@ -84,7 +85,7 @@ pub struct VolumeAudit {
 pub struct UnkeptVolumes {
     pub app: PathId,
     pub paths: Vec<String>,
-    /// False if the app cannot have volumes of its project, for example because it is autoscaled.
+    /// False if the scheduler cannot add the volumes, for example because the app is autoscaled.
     pub can_keep: bool,
     pub is_compose_service: bool,
 }
@@ -101,7 +102,7 @@ impl UnkeptVolumes {
 
         let is_compose_service = app.labels.contains_key(COMPOSE_SERVICE_LABEL);
         repaired.mount_image_volumes(Some(app));
-        let can_keep = repaired.has_mounts() && repaired.validate().is_ok();
+        let can_keep = repaired.unkept_paths().is_empty() && repaired.validate().is_ok();
         Some(UnkeptVolumes { app: app.id.clone(), paths, can_keep, is_compose_service })
     }
 }
@@ -112,27 +113,51 @@ impl App {
         self.mezzo.image_volumes.as_ref()?.declared.as_ref()
     }
 
-    /// Returns the declared paths that are not temporary, and at which the app mounts nothing.
-    fn unmounted_image_volumes(&self) -> Vec<String> {
+    /// Returns the declared paths that are neither temporary nor a configuration file.
+    fn lasting_image_volumes(&self) -> Vec<String> {
         let Some(ImageVolumes { temporary, declared: Some(declared) }) = &self.mezzo.image_volumes
         else {
             return Vec::new();
         };
+
+        let files = self.mezzo.files.iter().map(|file| &file.path);
+        let exempt = BTreeSet::from_iter(files.chain(temporary).map(Path::new));
+        declared.paths.iter().filter(|path| !exempt.contains(Path::new(path))).cloned().collect()
+    }
+
+    /// Returns those of these paths at which the app mounts nothing.
+    fn unmounted_image_volumes(&self) -> Vec<String> {
         // Validation reports the error.
         let Ok(request) = self.container_request() else { return Vec::new() };
 
-        let mounted = request.volumes.iter().map(|volume| &volume.target);
-        let files = self.mezzo.files.iter().map(|file| &file.path);
-        let taken = BTreeSet::from_iter(mounted.chain(files).chain(temporary).map(Path::new));
-        declared.paths.iter().filter(|path| !taken.contains(Path::new(path))).cloned().collect()
+        let taken = BTreeSet::from_iter(request.volumes.iter().map(|own| Path::new(&own.target)));
+        let mut paths = self.lasting_image_volumes();
+        paths.retain(|path| !taken.contains(Path::new(path)));
+        paths
     }
 
-    /// Returns whether a writable mount contains `path`.
-    fn writes_above(&self, path: &str) -> bool {
+    /// Returns whether the user has chosen a place for the files at `path`: a mount at that path, or
+    /// a writable mount above it. A directory that ends with the task does not count.
+    fn keeps(&self, path: &str) -> bool {
         let volumes = self.container_request().map(|request| request.volumes).unwrap_or_default();
-        volumes
-            .iter()
-            .any(|volume| !volume.read_only && Path::new(path).starts_with(&volume.target))
+        let covering = volumes.iter().filter(|volume| Path::new(path).starts_with(&volume.target));
+        let Some(innermost) = covering.max_by_key(|volume| volume.target.len()) else {
+            return false;
+        };
+        if innermost.read_only {
+            return Path::new(path) == Path::new(&innermost.target);
+        }
+
+        match &innermost.source {
+            VolumeSource::Anonymous => false,
+            // Such a path lasts only within another volume, whose own path is then relative too.
+            VolumeSource::SandboxPath(source) => {
+                let own = self.volumes().iter().map(|volume| &volume.container_path);
+                let mut targets = own.chain(volumes.iter().map(|volume| &volume.target));
+                targets.any(|target| Path::new(source).starts_with(target))
+            }
+            _ => true,
+        }
     }
 
     /// Replaces the mounts for the image's `VOLUME`s. An app with an instance on every agent cannot
@@ -150,7 +175,7 @@ impl App {
         let mut paths = self.unmounted_image_volumes();
         if !self.labels.contains_key(COMPOSE_SERVICE_LABEL) {
             paths.retain(|path| {
-                earlier.iter().any(|mount| mount.path == *path) || !self.writes_above(path)
+                earlier.iter().any(|mount| mount.path == *path) || !self.keeps(path)
             });
         }
         for path in paths {
@@ -161,8 +186,8 @@ impl App {
 
     /// Returns the `VOLUME`s of the [declared image](Self::declared_image) that nothing keeps.
     pub fn unkept_paths(&self) -> Vec<String> {
-        let mut paths = self.unmounted_image_volumes();
-        paths.retain(|path| !self.writes_above(path));
+        let mut paths = self.lasting_image_volumes();
+        paths.retain(|path| !self.keeps(path));
         paths
     }
 }

@@ -3,9 +3,8 @@
 use std::sync::mpsc::{self, TryRecvError};
 use std::time::Duration;
 
-use mezzo_tests_harness::{Marathon, Registry, assert_becomes, http_request};
+use mezzo_tests_harness::{Marathon, assert_becomes, http_request};
 use nix::sys::signal::Signal;
-use serde_json::json;
 
 use super::{Fixture, assert_contains, items, wait};
 use crate::images::assert_failed;
@@ -93,7 +92,7 @@ fn app_without_visitors_that_stops_first_is_judged_by_the_next_leader() {
     leader.signal(Signal::SIGKILL).expect("the signal should be sent");
 
     assert_becomes("the status", 200, || fixture.status_of("/"));
-    assert_contains(&fixture.cli("events"), "the new release answered 5 of 5 recent requests");
+    assert_contains(&fixture.cli("events"), "deployment failed: the new release answered");
 }
 
 #[test]
@@ -111,35 +110,6 @@ fn warm_up_broken_path_and_failing_database_roll_nothing_back() {
     fixture.scratch_file("outage", "");
     let update = "app update web -e WARM_UP=0 --wait";
     fixture.while_visiting(&["/", "/a", "/b"], || fixture.cli(update));
-}
-
-#[test]
-fn compose_project_returns_unless_its_service_opts_out() {
-    let fixture = Fixture::start();
-    let registry = Registry::start().unwrap();
-    let image = registry.push_busybox("web", "", &[]).unwrap();
-    let apply = |status: u16, is_checked: bool| {
-        let script = format!(
-            "mkdir -p /www/cgi-bin; cd /www; \
-             printf '#!/bin/sh\\necho Status: {status} X; echo' >cgi-bin/index.cgi; \
-             chmod +x cgi-bin/index.cgi; exec httpd -f"
-        );
-        let settings = json!({"routes": [HOST], "minHealthyTime": 0, "checkResponses": is_checked});
-        let command = ["sh", "-c", &script];
-        let web = json!({"image": image, "command": command, "expose": [80], "x-mezzo": settings});
-        let project = json!({"name": "shop", "services": {"web": web}});
-        let file = fixture.scratch_file("compose.yaml", &project.to_string());
-        format!("app apply -f {file} --wait")
-    };
-
-    fixture.cli(&apply(200, true));
-    let broken = fixture.try_cli(&apply(500, true));
-    assert_failed(&broken, "release 2 of /shop failed and was rolled back");
-    assert_failed(&broken, "the new release answered");
-    assert_eq!(fixture.status_of("/"), 200);
-
-    fixture.cli(&apply(500, false));
-    assert_eq!(fixture.status_of("/"), 500);
 }
 
 #[test]

@@ -104,7 +104,7 @@ fn old_release_starts_on_converted_data_only_on_request() {
 
     // A repeated command changes nothing, and must fail too.
     for _ in 0..2 {
-        let update = fixture.try_cli("app update db --wait -- exit 1");
+        let update = fixture.try_cli("app update db --wait -- touch data/v2; exit 1");
         assert_failed(&update, "only `mezzo app rollback /db` starts the old release");
     }
     assert_contains(&fixture.cli("app rollback db --wait"), "data that a later release has used");

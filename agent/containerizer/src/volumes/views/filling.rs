@@ -131,7 +131,8 @@ impl<'a> Filling<'a> {
         }
     }
 
-    /// Adds the entries that the volume lacks, and has never had from an image.
+    /// Adds the entries that the volume lacks, and has never had from an image. As in Docker, an
+    /// empty directory gets all entries again.
     pub(super) fn copy(&self, files: &DirectoryCopy<'_>, subpath: &Path) -> Result<(), ViewError> {
         let has_directory = files.ownership()?.is_some();
         if !has_directory || !self.is_free_for_directory(subpath)? {
@@ -170,10 +171,14 @@ impl<'a> Filling<'a> {
         let drafts = self.staging.path(DRAFTS);
         fs::create_dir(&drafts)?;
 
+        let is_empty = match self.data.find(subpath)? {
+            Lookup::Found(found) => found.is_empty_directory()?,
+            Lookup::Missing | Lookup::Obstructed => true,
+        };
         let mut added = Vec::new();
         files.write_selection_to(&drafts.join(PARTIAL), |path, is_directory| {
             let path = subpath.join(path);
-            let is_new = !known.contains(&hash(&path));
+            let is_new = is_empty || !known.contains(&hash(&path));
             added.extend(is_new.then(|| hash(&path)));
             Ok(match self.data.find(&path)? {
                 Lookup::Missing => is_new,

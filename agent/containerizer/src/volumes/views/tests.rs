@@ -223,15 +223,23 @@ fn deleted_files_and_later_releases_add_nothing() {
     f.mount_as("/data", ROOT, &[]);
     fs::remove_dir_all(f.path("volume/_data/d")).unwrap();
     fs::remove_file(f.path("volume/_data/seed")).unwrap();
-    for user in ["/data", "/other"] {
-        f.mount_as(user, ROOT, &[]);
-        assert_eq!(f.data(), "");
-    }
-
     f.write("volume/_data/table", "rows");
     f.write("image/data/newer", "2");
+    for user in ["/data", "/other"] {
+        f.mount_as(user, ROOT, &[]);
+        assert_eq!(f.data(), "table=rows");
+    }
+}
+
+#[test]
+fn emptied_volume_gets_all_files_of_the_next_release() {
+    let f = Fixture::new();
     f.mount_as("/data", ROOT, &[]);
-    assert_eq!(f.data(), "table=rows");
+    fs::remove_file(f.path("volume/_data/seed")).unwrap();
+    f.write("image/data/newer", "2");
+
+    f.mount_as("/data", ROOT, &[]);
+    assert_eq!(f.data(), "newer=2 seed=1");
 }
 
 #[test]

@@ -19,10 +19,8 @@ pub(crate) fn report_forced_stop(instance: &Instance, status: &TaskStatus, cx: &
         return;
     }
 
-    let summary = format!(
-        "instance {} got SIGKILL, because it did not end within the grace period of its stop",
-        instance.index
-    );
+    // Without the instance's index, the stops of one update share an entry.
+    let summary = "an instance got SIGKILL, because it did not end within its grace period";
     let command = if app.mezzo.job.is_some() { "job" } else { "app" };
     let hint = format!("mezzo {command} update {} --grace TIME", app.id);
     cx.journal.record(cx.now, Note::new(subject_of(app), Kind::ForcedStop, summary).hint(hint));

@@ -22,6 +22,8 @@ pub(super) enum Obstacle {
     Unmanaged,
     #[error("not all of its tasks were watched for changes")]
     UnknownTasks,
+    #[error("{0} shares a volume, and may have changed it for an earlier attempt")]
+    Partner(PathId),
     #[error("it keeps running, and may still write")]
     Running,
     #[error("its tasks did not stop in time")]

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use mezzo_apps_model::{App, Timestamp};
+use mezzo_apps_model::{App, PathId, Timestamp};
 use mezzo_types::AgentId;
 
 use super::Obstacle;
@@ -59,6 +59,30 @@ impl Writer {
         let tasks = workload.releases().watched.after(self.since());
         let is_unmanaged = self.newest.has_unmanaged_data();
         tasks.ok_or(if is_unmanaged { Obstacle::Unmanaged } else { Obstacle::UnknownTasks })
+    }
+
+    /// Returns an app that has changed together with an earlier attempt of this app, and shares a
+    /// volume with it. Unless that app is among the `writers`, nothing shows what it has written
+    /// before this app's first task, for example in a migration.
+    pub(super) fn unexamined_partner(
+        &self,
+        writers: &BTreeMap<PathId, Writer>,
+        workloads: &Workloads,
+    ) -> Option<PathId> {
+        let app = &self.newest;
+        let first_attempt = workloads.get(&app.id)?.releases().watched.first_after(self.since())?;
+        if first_attempt == app.config_version() {
+            return None;
+        }
+
+        let is_examined = |id| writers.get(id).is_some_and(|other| other.since() < first_attempt);
+        let project = app.volume_project();
+        let partner = workloads.within(&project).map(Workload::app).find(|other| {
+            other.config_version() >= first_attempt
+                && app.volume_written_with(other).is_some()
+                && !is_examined(&other.id)
+        });
+        partner.map(|other| other.id.clone())
     }
 
     /// Returns the instances that have any of these tasks.

@@ -212,8 +212,8 @@ impl<'a> ImageChoice<'a> {
         Ok(())
     }
 
-    /// Refuses a new `VOLUME` of an app that runs on every agent, and thus cannot keep it. An app
-    /// that has lost those files before, also in a backup, only gets a warning.
+    /// Refuses a new `VOLUME` that the app cannot keep. An app that has lost those files before,
+    /// also in a backup, only gets a warning.
     fn check_unkept_paths(&mut self, app: &App, old: Option<&App>) -> Result<(), MountError> {
         let paths = app.unkept_paths();
         if paths.is_empty() {
@@ -224,7 +224,11 @@ impl<'a> ImageChoice<'a> {
             let earlier = old.unkept_paths();
             old.declared_image().is_none() || paths.iter().all(|path| earlier.contains(path))
         };
-        let error = MountError::EveryAgent { app: app.id.clone(), paths: paths.join(", ") };
+        let error = if app.mezzo.instances.is_some() {
+            MountError::EveryAgent { app: app.id.clone(), paths: paths.join(", ") }
+        } else {
+            MountError::Scratch { app: app.id.clone(), paths: paths.join(", ") }
+        };
         if !old.is_some_and(is_known) && self.request.saved_images.is_none() {
             return Err(error);
         }

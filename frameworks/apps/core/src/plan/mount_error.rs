@@ -79,6 +79,11 @@ pub(crate) enum MountError {
          x-mezzo.temporary"
     )]
     EveryAgent { app: PathId, paths: String },
+    #[error(
+        "{app} mounts a directory that ends with each task at its image's VOLUME {paths}; to keep \
+         the files, remove that mount, or else pass --temporary PATH"
+    )]
+    Scratch { app: PathId, paths: String },
 }
 
 impl From<MountError> for crate::Error {

@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::sync::Arc;
 
-use mezzo_apps_model::{App, PathId, SAVE_ANONYMOUS_VOLUMES, VolumeKey};
+use mezzo_apps_model::{App, PathId, ProjectMount, SAVE_ANONYMOUS_VOLUMES, VolumeKey};
 
 use super::mounts::distinct_indexes;
 use super::{Plan, Transition};
-use crate::project_volumes::ProjectVolumes;
+use crate::project_volumes::{ProjectVolumes, Stage};
 use crate::sets::VolumeSet;
 use crate::{Catalog, ProjectVolume};
 
@@ -38,7 +38,9 @@ impl<'a> VolumeEffects<'a> {
     /// Returns the effects that need force.
     pub fn losses(plan: &'a Plan, catalog: &'a Catalog, stored: &'a ProjectVolumes) -> Vec<String> {
         let projects = VolumeEffects::by_project(plan, catalog, stored);
-        projects.iter().filter_map(VolumeEffects::lost_schedules).collect()
+        let losses =
+            projects.iter().flat_map(|own| [own.lost_schedules(), own.left_image_volumes()]);
+        losses.flatten().collect()
     }
 
     fn by_project(plan: &'a Plan, catalog: &'a Catalog, stored: &'a ProjectVolumes) -> Vec<Self> {
@@ -180,6 +182,36 @@ impl<'a> VolumeEffects<'a> {
         let names = list(lost)?;
         Some(format!(
             "the backups of {names} end, because only a removed app has a schedule; to continue them, give an app that mounts these volumes a schedule with --backup or x-mezzo.backup"
+        ))
+    }
+
+    /// Names the `VOLUME`s without whose data an app would start, for example because its new image
+    /// has another path. No file or flag of the user names these mounts.
+    fn left_image_volumes(&self) -> Option<String> {
+        let used = self
+            .volumes
+            .values()
+            .filter(|volume| !matches!(volume.stage, Stage::Requested | Stage::Created));
+        let used = BTreeSet::from_iter(used.map(|volume| &volume.key.name));
+
+        let mut names = Vec::new();
+        for (old, new) in self.apps.iter().filter_map(|(old, new)| old.zip(*new)) {
+            // The volumes of a release that has never worked may be left.
+            let stable = self.plan.apps.get(&new.id).and_then(|app| app.stable.as_deref());
+            let settings = new.mezzo.image_volumes.as_ref();
+            let is_left = |mount: &&ProjectMount| {
+                mount.from_image
+                    && used.contains(&mount.name)
+                    && new.mounts().iter().all(|kept| kept.name != mount.name)
+                    && settings.is_none_or(|settings| !settings.temporary.contains(&mount.path))
+            };
+            let mounts = stable.unwrap_or(old).mounts().iter();
+            names.extend(mounts.filter(is_left).map(|mount| &mount.name));
+        }
+
+        let names = list(names)?;
+        Some(format!(
+            "new instances start without the data in {names}, because these VOLUMEs are no longer mounted; to take the data along, use `mezzo app volumes export` and `import`"
         ))
     }
 

@@ -1,6 +1,7 @@
 //! Rollbacks of apps and returns of projects, on request or after a failure.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use mezzo_apps_model::project::ReleaseId;
 use mezzo_apps_model::{App, OnFailure, PathId, Timestamp};
@@ -13,6 +14,10 @@ use crate::projects::{Reaction, Record, Undo};
 use crate::timers::Timer;
 use crate::workload::Workload;
 use crate::{Deployment, DeploymentId, Error, Plan};
+
+/// Time in which an app with data may not answer its clients yet. Without a health check, it counts
+/// as ready as soon as it has started.
+const DATABASE_WARM_UP: Duration = Duration::from_secs(60);
 
 impl Scheduler {
     /// Plans a rollback on request. Returns the running deployment that it undoes, which therefore
@@ -137,12 +142,17 @@ impl Scheduler {
 
         let release = self.projects.open_release(id).map(Record::id);
         let candidates = self.writers_beside(id);
-        let Scheduler { workloads, inspections, cx, .. } = self;
-        let inspection = Inspection::new(failed, release, candidates, &subjects, workloads, cx);
-        for member in &inspection.members {
-            workloads.change(member, |_| ());
+        let inspection =
+            Inspection::new(failed, release, candidates, &subjects, &self.workloads, &mut self.cx);
+        // Such an inspection, for example of a held app, would begin again without end.
+        if self.is_overtaken(&inspection) {
+            return self.react(inspection.failed, &Findings::default());
         }
-        inspections.push(inspection);
+
+        for member in &inspection.members {
+            self.workloads.change(member, |_| ());
+        }
+        self.inspections.push(inspection);
     }
 
     /// Returns the numbered release that is to blame for an app's failure, because it has given new
@@ -319,14 +329,35 @@ impl Scheduler {
     /// Returns whether an app was allowed to start before a dependency that is still not ready.
     /// Many servers exit until their database answers, which is no fault of their release.
     fn has_starting_dependency(&self, app: &App) -> bool {
-        let is_starting = |other: &Workload| {
-            self.is_pending(other.id())
-                && other.releases().conditions.is_empty()
-                && other.expected() > 0
-                && !other.has_ready_instance()
+        let mut awaited = app.mezzo.await_only_start.intersection(&app.dependencies);
+        app.mezzo.job.is_none() && awaited.any(|id| self.is_starting(id))
+    }
+
+    /// Returns whether another app of the same deployment is not ready, or is a database that has
+    /// only just started.
+    pub(super) fn has_starting_peer(&self, id: &PathId) -> bool {
+        let Some(app) = self.catalog.app(id) else { return false };
+        let is_warming_up = |peer: &Workload| {
+            let mut starts = peer.instances().filter_map(|instance| instance.task.started_at);
+            peer.app().has_data()
+                && peer.app().volume_written_with(app).is_none()
+                && starts.any(|start| self.cx.time().since(start) < DATABASE_WARM_UP)
         };
-        let awaited = app.mezzo.await_only_start.intersection(&app.dependencies);
-        app.mezzo.job.is_none() && awaited.filter_map(|id| self.workloads.get(id)).any(is_starting)
+
+        let planned = self.deployments.of(id).into_iter().flat_map(|own| own.plan().apps.keys());
+        let mut peers = planned.filter(|peer| *peer != id);
+        peers.any(|peer| {
+            self.is_starting(peer) || self.workloads.get(peer).is_some_and(is_warming_up)
+        })
+    }
+
+    fn is_starting(&self, id: &PathId) -> bool {
+        self.is_pending(id)
+            && self.workloads.get(id).is_some_and(|workload| {
+                workload.releases().conditions.is_empty()
+                    && workload.expected() > 0
+                    && !workload.has_ready_instance()
+            })
     }
 
     /// Returns the release to which a failed release returns.

@@ -3,6 +3,7 @@
 //! | The new release's visitors ask for | It has regressed if |
 //! |---|---|
 //! | Several paths, or a path that works | Nearly all requests fail, also without the worst path, and the old release works |
+//! | Nearly only the route's own path | That path fails, and works in the old release |
 //! | One failing path, or nothing | The route's own path fails, and works in the old release |
 //! | One failing path, and the route's own path is no page | The old release serves that path |
 
@@ -95,9 +96,8 @@ impl Baseline {
             .map(|counts| (counts.requests > 0).then(|| working(counts).is_some()))
     }
 
-    /// Returns false if the verdict on `new` depends on a `GET` that has not been answered yet.
-    pub fn can_judge(&self, new: &Responses) -> bool {
-        !new.gets.is_empty() && (self.is_known() || !route_path(new).mostly_fail())
+    pub fn has_errors(&self) -> bool {
+        self.outline().contains(&Some(false))
     }
 
     /// Returns the responses to a `selection` of the old release's visitors, if they are good.
@@ -121,11 +121,11 @@ impl Regression {
 
         let others = without_worst_path(new);
         if others.requests >= VISITS_MIN {
-            if !nearly_all_fail(others) {
-                return None;
+            if nearly_all_fail(others) {
+                let on_all_paths = between(visits(new), baseline.served(without_worst_path(old)));
+                return on_all_paths.or(on_route_path);
             }
-            return between(visits(new), baseline.served(without_worst_path(old)))
-                .or(on_route_path);
+            return if nearly_all_fail(visits(new)) { on_route_path } else { None };
         }
 
         // One broken path is a broken release only if nothing else is known to work.

@@ -24,10 +24,10 @@ use crate::{Effect, Instance, InstanceId};
 const PATIENCE: Duration = Duration::from_secs(10);
 /// The same time for 502, 503 and 504, with which servers answer while they warm up.
 const WARM_UP_PATIENCE: Duration = Duration::from_secs(30);
-/// Maximum time for which the old instances stay to answer their first `GET`.
-const BASELINE_WAIT_MAX: Duration = Duration::from_secs(2);
-/// Time without news of the new release after which the verdict is final. It exceeds the time that
-/// a router waits for a response.
+/// Maximum time for which the old instances stay to answer their first `GET`. It exceeds the time
+/// that a router waits for a response.
+const BASELINE_WAIT_MAX: Duration = Duration::from_secs(7);
+/// Time without news of the new release after which the verdict is final. It also exceeds that time.
 const SILENCE_MAX: Duration = Duration::from_secs(10);
 
 /// The check of one release, from its beginning until it has worked or another release follows.
@@ -148,8 +148,15 @@ impl ResponseCheck {
         }
     }
 
-    /// Takes a router's report. Returns true if the baseline must be stored.
-    pub fn record(&mut self, sample: Sample, instances: &mut Instances, cx: &mut Context) -> bool {
+    /// Takes a router's report. While the app `is_disturbed`, errors count against neither release.
+    /// Returns true if the baseline must be stored.
+    pub fn record(
+        &mut self,
+        sample: Sample,
+        is_disturbed: bool,
+        instances: &mut Instances,
+        cx: &mut Context,
+    ) -> bool {
         let Some(comparison) = &mut self.comparison else { return false };
         if sample.release != instances.target().app.config_version().unix_ms() {
             return false;
@@ -158,7 +165,15 @@ impl ResponseCheck {
         let outline = self.baseline.outline();
         if !sample.old.is_empty() {
             self.baseline.responses = comparison.old.add(cx.now, sample.old);
-            comparison.awaits_baseline &= !self.baseline.is_known();
+            if !(is_disturbed && self.baseline.has_errors()) {
+                comparison.awaits_baseline &= !self.baseline.is_known();
+            } else if comparison.awaits_baseline {
+                set_timer(instances, AppTimer::Baseline, Some(BASELINE_WAIT_MAX), cx);
+            }
+        }
+
+        if is_disturbed && let Verdict::Bad { since_ns, .. } = &mut comparison.verdict {
+            *since_ns = cx.now.mono_ns;
         }
 
         if !sample.new.is_empty() && comparison.is_serving {
@@ -208,9 +223,9 @@ impl ResponseCheck {
         self.comparison.is_some()
     }
 
-    /// Returns whether instances wait for a verdict that is still to come.
+    /// Returns whether the update waits for responses that are still to come.
     pub fn is_awaited(&self) -> bool {
-        self.is_comparing() && !self.waiting.is_empty()
+        self.awaits_baseline() || (self.is_comparing() && !self.waiting.is_empty())
     }
 
     /// Returns whether the old instances must stay until they have answered a `GET`.
@@ -254,7 +269,7 @@ impl Comparison {
     ) -> Option<Regression> {
         let still_fails = report.error_status != 0;
         let recent = self.new.add(cx.now, report);
-        if !baseline.can_judge(&recent) {
+        if recent.gets.is_empty() || self.awaits_baseline {
             return None;
         }
 

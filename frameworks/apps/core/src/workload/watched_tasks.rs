@@ -80,6 +80,11 @@ impl WatchedTasks {
         std::mem::take(&mut self.has_news)
     }
 
+    /// Returns the first release after `release` that has had a task.
+    pub fn first_after(&self, release: Timestamp) -> Option<Timestamp> {
+        self.launches.iter().map(|launch| launch.release).filter(|later| *later > release).min()
+    }
+
     /// Returns the tasks of all releases after `release`, or `None` if they are not all known.
     pub fn after(&self, release: Timestamp) -> Option<BTreeMap<AgentId, Vec<String>>> {
         let mut by_agent = BTreeMap::<_, Vec<_>>::new();

@@ -7,6 +7,7 @@
 //! | `sick` | Fails its health check, and keeps running |
 //! | `exit` | Finishes after two seconds |
 //! | `hang` | Never starts |
+//! | `slow` | Becomes healthy after 45 seconds |
 //! | `picky` | Fails on the first agent, and works on the others |
 //! | `/bin/mezzo-backup` | Runs a [step](crate::steps) |
 //! | any other | Becomes healthy, and keeps running |
@@ -130,6 +131,7 @@ fn step(task: &mut Task, now_ms: u64) -> Option<TaskState> {
         (TaskKilling, _) => return Some(TaskKilled),
         (TaskStaging, "hang") => return None,
         (TaskStaging, "exit") => task.next_step_ms = Some(now_ms + 2000),
+        (TaskStaging, "slow") => task.next_step_ms = Some(now_ms + 45_000),
         (TaskStaging, _) => task.next_step_ms = Some(now_ms + 200),
         (_, Step::PROGRAM) => return None,
         (_, "crash") => return Some(TaskFailed),

@@ -58,13 +58,16 @@ fn mounting(path: &str) -> Value {
     json!({"mezzo": {"volumes": [{"name": "data", "path": path}]}})
 }
 
-fn try_send(world: &mut World, (mode, set): Way, mut body: Value) -> Result<Arc<Plan>, Error> {
+fn change(world: &World, (mode, set): Way, mut body: Value) -> Result<Change, Error> {
     body["id"] = DB.into();
     let settings = Settings { default_role: ROLE.to_owned(), ..Settings::default() };
     let parser = Parser::new(&settings, &world.scheduler).with_defaults(set);
-    let change = Change::Define(parser.apply(body, mode)?);
+    Ok(Change::Define(parser.apply(body, mode)?))
+}
 
-    let source = if mode == ApplyMode::Replace { Source::File } else { Source::Command };
+fn try_send(world: &mut World, way: Way, body: Value) -> Result<Arc<Plan>, Error> {
+    let change = change(world, way, body)?;
+    let source = if way.0 == ApplyMode::Replace { Source::File } else { Source::Command };
     let plan = world.request(change, by_ann(source), true)?;
     world.run(90.0);
     Ok(plan)
@@ -116,7 +119,7 @@ fn image_volume_survives_updates_and_the_removal_of_its_app() {
 }
 
 #[test]
-fn later_image_and_job_get_volumes_too() {
+fn later_image_gets_volumes_too_but_a_job_gets_none() {
     let mut world = world_with(&["/data"]);
     send(&mut world, CREATE, json!({"cmd": "v1"}));
     assert_eq!(grace(&world), Some(10));
@@ -125,7 +128,7 @@ fn later_image_and_job_get_volumes_too() {
 
     let mut world = world_with(&["/data"]);
     send(&mut world, CREATE, db(json!({"mezzo": {"job": {}}})));
-    assert_eq!(mounted_paths(&world), ["/data"]);
+    assert!(mounted_paths(&world).is_empty());
 }
 
 #[test]
@@ -330,9 +333,46 @@ fn app_of_0_3_keeps_its_values_until_it_gets_a_volume() {
     assert_eq!((UnkeptVolumes::of(&repaired, image), grace(&world)), (None, Some(30)));
 
     // After a rollback, the app is named again, and the same command repairs it.
-    world.change(Change::RollBackApp(id(DB), None));
+    let mut roll_back =
+        |force| world.request(Change::RollBackApp(id(DB), None), by_ann(Source::Command), force);
+    assert!(matches!(roll_back(false), Err(Error::Losses(_))));
+    roll_back(true).unwrap();
     world.run(90.0);
     assert_eq!(UnkeptVolumes::of(&stored(&world), image).unwrap().paths, ["/data"]);
     send(&mut world, UPDATE, json!({"mezzo": {"imageVolumes": {}}}));
     assert_eq!(mounted_paths(&world), ["/data"]);
+}
+
+#[test]
+fn change_that_leaves_the_data_of_a_volume_behind_needs_force() {
+    let next_image = json!({"container": {"docker": {"image": "db:2"}}});
+    let temporary = json!({"mezzo": {"imageVolumes": {"temporary": ["/data"]}}});
+    for (way, body, declared, is_refused) in [
+        (UPDATE, next_image.clone(), "/moved", true),
+        (UPDATE, mounting("/data"), "/data", true),
+        (FILE, db(json!({"mezzo": {}})), "/data", true),
+        (UPDATE, next_image, "/data", false),
+        (UPDATE, temporary, "/data", false),
+    ] {
+        let mut world = world_with(&["/data"]);
+        send(&mut world, CREATE, db(json!({})));
+        world.registry.volumes = vec![declared.to_owned()];
+
+        let change = change(&world, way, body.clone()).unwrap();
+        let outcome = world.request(change, by_ann(Source::Command), false);
+        assert_eq!(matches!(outcome, Err(Error::Losses(_))), is_refused, "{body}");
+    }
+}
+
+#[test]
+fn mount_that_ends_with_its_task_keeps_no_volume() {
+    let sandbox = json!({"containerPath": "/data", "hostPath": "data", "mode": "RW"});
+    let mut world = world_with(&["/data"]);
+    let app = db(json!({"container": {"volumes": [sandbox]}}));
+    let refusal = try_send(&mut world, CREATE, app).unwrap_err().to_string();
+    assert!(refusal.contains("ends with each task"), "{refusal}");
+
+    let persistent = json!({"containerPath": "data", "persistent": {"size": 10}, "mode": "RW"});
+    send(&mut world, CREATE, db(json!({"container": {"volumes": [persistent, sandbox]}})));
+    assert!(stored(&world).unkept_paths().is_empty());
 }

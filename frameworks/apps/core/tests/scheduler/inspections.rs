@@ -2,6 +2,7 @@
 
 use mezzo_apps_core::Source;
 use mezzo_apps_model::api::DeploymentState::{Failed, Paused};
+use mezzo_proto::v1::TaskState;
 use serde_json::{Value, json};
 
 use crate::cluster::ClusterExt;
@@ -117,7 +118,13 @@ fn migration_that_has_changed_the_volume_keeps_the_old_release_away() {
             web["dependencies"] = json!(["/shop/migrate"]);
             [job, web]
         };
-        let world = after(&[&shop(1, "v1"), &shop(2, "crash")]);
+        let mut world = after(&[&shop(1, "v1"), &shop(2, "crash")]);
+        assert_eq!(world.commands(WEB) == ["v1"], returns, "{}", world.explain(WEB));
+
+        // A correction of the app alone does not hide the migration.
+        let [_, correction] = shop(2, "sick");
+        world.request(world.define(&[correction]), by_ann(Source::Command), true).unwrap();
+        world.run(120.0);
         assert_eq!(world.commands(WEB) == ["v1"], returns, "{}", world.explain(WEB));
     }
 }
@@ -127,6 +134,7 @@ fn working_site_is_not_stopped_for_a_failed_worker() {
     let shop = |code, worker| {
         let mut site = web(code, "never");
         site["portDefinitions"] = json!([{}]);
+        site["mezzo"]["routes"] = json!(["shop"]);
         site["mezzo"]["overlapWriters"] = json!(true);
         site["upgradeStrategy"] = json!({"minimumHealthCapacity": 1, "maximumOverCapacity": 1});
         [site, user("worker", worker, "never")]
@@ -207,4 +215,18 @@ fn release_returns_after_a_crash_of_the_scheduler_at_any_step() {
         let explanation = world.explain(WEB);
         assert!(world.commands(WEB) == ["v1"], "{effects}: {explanation}");
     }
+}
+
+#[test]
+fn release_pauses_if_another_writer_is_held() {
+    let mut world = after(&[&[web("v1", "never"), user("worker", "v1", "never")]]);
+    begin(&mut world, &[web("sick", "never"), user("worker", "v2", "never")]);
+    let backup = world.records.clone();
+    world.cluster.report(&world.ids(WORKER)[0], TaskState::TaskFailed);
+    world.run(4.0);
+
+    world.restore(&backup);
+    world.run(120.0);
+    assert_eq!(world.held(), [WORKER]);
+    assert_paused(&world, "has used the app's data");
 }

@@ -59,6 +59,7 @@ fn plan_lists_volumes_and_ties_once() {
         "no longer mounted: old;",
         "the volume data keeps its size of 256 MiB",
         "without spares: /shop/web",
+        "stopped before an update: /shop/web",
         "has changed no file in a volume: /shop/web",
         "x-mezzo.temporary: web:/cache",
         "and thus one agent: /shop/web;",

@@ -112,6 +112,7 @@ fn release_that_fails_nearly_all_requests_rolls_back() {
         ("mostly", Router::with(&[(0, 20)])),
         ("index", Router::with(&CROWD[1..])),
         ("index", api),
+        ("front", Router::with(&[(0, 9), (1, 1)])),
     ] {
         assert_eq!(outcomes(command, &router), [Failed; 2], "{command} {:?}", router.visitors);
     }
@@ -143,6 +144,54 @@ fn database_that_fails_during_an_update_rolls_nothing_back() {
 }
 
 #[test]
+fn app_that_stops_first_is_judged_as_if_its_database_had_not_restarted() {
+    let running = |command: &str| {
+        let mut fields = stop_first();
+        fields["cmd"] = json!(command);
+        fields
+    };
+    let db = |command| {
+        let mut db = app("/shop/db", 1, running(command));
+        db["container"] = with_volume(10);
+        db
+    };
+
+    // With `slow`, a health check shows the database's state. After 0.1 s, the old release has
+    // answered.
+    for (database, outage_delay) in [("slow", 0.1), ("v2", 0.1), ("v2", 0.0)] {
+        for (command, expected) in [("v2", Succeeded), ("500", Failed)] {
+            let mut router = Router::with(CROWD);
+            let mut world = serving(1, &stop_first(), &router);
+            world.apply(&[site(1, &running("v1")), db("v1")]).unwrap();
+            router.run(&mut world, 20.0);
+
+            let change = world.define(&[site(1, &running(command)), db(database)]);
+            let plan = world.request(change, by_ann(Source::File), true).unwrap();
+            router.run(&mut world, outage_delay);
+            router.is_database_down = true;
+            router.run(&mut world, 40.0);
+            assert_eq!(world.state(&plan), Running);
+
+            router.is_database_down = false;
+            router.run(&mut world, 90.0);
+            assert_eq!(world.state(&plan), expected, "{database} after {outage_delay}");
+        }
+    }
+}
+
+#[test]
+fn app_that_stops_first_waits_for_the_slow_response_of_its_old_release() {
+    let mut router = Router { is_silent: true, ..Router::default() };
+    let mut world = serving(1, &stop_first(), &router);
+    let plan = update(&mut world, json!({"cmd": "500"}));
+    router.run(&mut world, 4.5);
+
+    router.is_silent = false;
+    router.run(&mut world, 60.0);
+    assert_eq!((world.state(&plan), world.commands(WEB)), (Failed, vec!["v1".to_owned()]));
+}
+
+#[test]
 fn one_broken_path_rolls_nothing_back() {
     for router in [
         Router::with(&[(BUGGY_PATH, 100)]),
@@ -160,7 +209,7 @@ fn one_broken_path_rolls_nothing_back() {
 fn good_release_waits_only_for_its_first_response_and_never_long_for_a_router() {
     let silent = Router { is_silent: true, ..Router::default() };
     for mut fields in [json!({}), stop_first()] {
-        for (healthy_time, silence_ms) in [(0, 12_000), (10, 2000)] {
+        for (healthy_time, silence_ms) in [(0, 17_000), (10, 7000)] {
             fields["mezzo"] = json!({"minHealthyTime": healthy_time, "checkResponses": false});
             let unchecked_ms = duration_ms(&fields, Router::default(), true);
             fields["mezzo"]["checkResponses"] = json!(true);

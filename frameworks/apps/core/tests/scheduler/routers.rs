@@ -8,6 +8,7 @@
 //! | `warm` | 503 for its first 20 s |
 //! | `late` | 500 after its first 20 s |
 //! | `index` | 500, except on the route's own path |
+//! | `front` | 500 on the route's own path |
 //! | `bug` | 500 on [`BUGGY_PATH`] |
 //! | any other | 200 |
 
@@ -110,6 +111,7 @@ impl Router {
             "warm" if is_young => 503,
             "late" if !is_young => 500,
             "index" if !is_index => 500,
+            "front" if is_index => 500,
             "bug" if path == BUGGY_PATH => 500,
             _ if is_index && self.lacks_index => 404,
             _ => 200,

@@ -136,8 +136,10 @@ impl History {
     }
 
     fn check_settings(&mut self, app: &Arc<App>) -> Result<(), Failure> {
+        // The record of the defaults in use follows the values that a rollback restores.
+        let with_settings_of = |old: &App| App { defaulted: app.defaulted, ..App::join(app, old) };
         match self.definition.replace(app.clone()) {
-            Some(old) if old.version != app.version && App::join(app, &old) != **app => {
+            Some(old) if old.version != app.version && with_settings_of(&old) != **app => {
                 let detail = format!("{} changes unasked from {old:?} to {app:?}", app.id);
                 Err(Failure::new("settings-stay", detail))
             }
