@@ -482,11 +482,16 @@ impl Containerizer {
     }
 
     /// Returns the reason why a launch in `role` would be refused now, if a reason is known.
-    pub async fn refusal(&self, role: String, launch: LaunchCheck) -> Option<String> {
+    pub async fn refusal(
+        &self,
+        principal: String,
+        role: String,
+        launch: LaunchCheck,
+    ) -> Option<String> {
         let shared = Arc::clone(&self.shared);
         let checked =
-            blocking::spawn(move || crate::launch::refusal::check(&shared, &role, &launch));
-        let error = checked.await.ok()?.err()?;
+            crate::launch::refusal::check(shared, self.image_preparer(), principal, role, launch);
+        let error = checked.await.err()?;
         Some(mezzo_telemetry::chain(&*error).to_string())
     }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use mezzo_agent_container::{Tenant, short_principal};
 use mezzo_agent_images::{
-    HealthConfig, ImageConfig, Images, PullError, PullRequest, ReferenceError,
+    HealthConfig, Image, ImageConfig, Images, PullError, PullRequest, ReferenceError,
 };
 use mezzo_proto::internal::v1::PrepareImage;
 use mezzo_proto::v1;
@@ -19,6 +19,9 @@ use tokio_util::sync::CancellationToken;
 use crate::blocking;
 use crate::launch_limits::FetchSlots;
 use crate::secrets::{Recipient, SecretError, Secrets};
+
+/// Time for the lookup of a stored image. A scheduler waits 10 s for the check of a launch.
+const LOOKUP_TIME_MAX: Duration = Duration::from_secs(3);
 
 /// Executes the master's `PrepareImage`. Clones share their limits.
 #[derive(Clone, Debug)]
@@ -100,19 +103,7 @@ impl ImagePreparer {
 
         let PrepareImage { principal, role, image, download, inspect, .. } = request;
         let image = ImageRequest::parse(&image.unwrap_or_default())?;
-        let credentials = match image.credentials {
-            Some(secret) => Some(self.read_secret(secret, &principal, &role).await?),
-            None => None,
-        };
-        let pull = PullRequest {
-            reference: image.name.parse()?,
-            always_pull: image.always_pull,
-            credentials,
-            owner: principal,
-            role,
-            holders: image.holders,
-            progress: None,
-        };
+        let pull = self.pull_request(image, principal, role).await?;
 
         if download {
             self.images.pull(pull).await?;
@@ -123,6 +114,42 @@ impl ImagePreparer {
             return Ok((digest, Some(details_of(config))));
         }
         Ok((self.images.resolve(&pull).await?, None))
+    }
+
+    /// Returns an image that the agent has, or can get at once.
+    pub(crate) async fn stored(
+        &self,
+        image: ImageRequest,
+        principal: String,
+        role: String,
+    ) -> Option<Image> {
+        let image = ImageRequest { always_pull: false, ..image };
+        let lookup = async {
+            let pull = self.pull_request(image, principal, role).await.ok()?;
+            self.images.pull(pull).await.ok()
+        };
+        timeout(LOOKUP_TIME_MAX, lookup).await.ok()?
+    }
+
+    async fn pull_request(
+        &self,
+        image: ImageRequest,
+        principal: String,
+        role: String,
+    ) -> Result<PullRequest, PrepareError> {
+        let credentials = match image.credentials {
+            Some(secret) => Some(self.read_secret(secret, &principal, &role).await?),
+            None => None,
+        };
+        Ok(PullRequest {
+            reference: image.name.parse()?,
+            always_pull: image.always_pull,
+            credentials,
+            owner: principal,
+            role,
+            holders: image.holders,
+            progress: None,
+        })
     }
 
     async fn read_secret(

@@ -250,6 +250,15 @@ impl ContainerNetworks {
         self.0.get()?.denied_connections(namespace_owner(id)?)
     }
 
+    /// Checks that the agent has all networks that `mode` joins.
+    pub(crate) async fn check_names(&self, mode: &NetworkMode) -> Result<(), NetworkError> {
+        let Some(networks) = self.0.get() else { return Ok(()) };
+        for network in mode.networks().iter().filter(|network| !is_cluster_network(&network.name)) {
+            networks.check_name(&network.name).await?;
+        }
+        Ok(())
+    }
+
     pub(crate) fn cluster(&self) -> Option<ClusterNetwork> {
         self.0.get().map(Networks::cluster)
     }

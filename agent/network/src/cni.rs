@@ -68,7 +68,11 @@ impl Cni {
 
     /// Returns whether the operator has defined a network with this name.
     pub(crate) async fn defines(&self, name: &str) -> bool {
-        definition::find(&self.definitions().await, name).is_ok()
+        self.check_defined(name).await.is_ok()
+    }
+
+    pub(crate) async fn check_defined(&self, name: &str) -> Result<(), NetworkError> {
+        definition::find(&self.definitions().await, name).map(drop)
     }
 
     async fn definitions(&self) -> Vec<Definition> {

@@ -132,6 +132,11 @@ impl Networks {
         join(tokio::spawn(work.in_current_span())).await
     }
 
+    /// Checks that `name` is the bridge, or a CNI network of this machine.
+    pub async fn check_name(&self, name: &str) -> Result<(), NetworkError> {
+        if name == BRIDGE { Ok(()) } else { self.0.cni.check_defined(name).await }
+    }
+
     /// Waits until the cluster name `name` leads to the container's address and to those of all
     /// other live tasks that it lists, and until the filters know these addresses of `role`. The
     /// names beside `name` then resolve to these tasks, and not to their predecessors. Cancel-safe.

@@ -28,9 +28,10 @@ pub(crate) fn responder(containers: Containerizer, store_disk: StoreDisk) -> Res
         store_disk.refresh();
         let containers = containers.clone();
         Box::pin(async move {
+            let refusal = containers.refusal(request.principal, request.role, launch).await;
             PrepareImageResponse {
                 outcome: Outcome::Done.into(),
-                refusal: containers.refusal(request.role, launch).await.unwrap_or_default(),
+                refusal: refusal.unwrap_or_default(),
                 ..PrepareImageResponse::default()
             }
         })

@@ -1,7 +1,7 @@
 //! Updates and restarts whose agent would refuse the new instance.
 
 use anyhow::Result;
-use mezzo_tests_harness::{Cluster, Disk, Marathon, Options};
+use mezzo_tests_harness::{Cluster, Disk, Marathon, Options, Registry};
 
 use super::{Fixture, wait};
 use crate::https::words;
@@ -49,6 +49,22 @@ fn update_to_an_unknown_user_leaves_the_instance_running() {
     let fixture = Fixture::start();
     run(&fixture, "app create db --mount data:data --wait -- sleep 9999");
     assert_waits(&fixture, "app update db --user nosuchuser", "does not exist on this agent");
+}
+
+#[test]
+fn update_to_an_unknown_network_or_user_of_an_image_leaves_the_instance_running() -> Result<()> {
+    let fixture = Fixture::start();
+    let registry = Registry::start()?;
+    let image = registry.push_busybox("db", "", &[])?;
+    run(
+        &fixture,
+        &format!("app create db --image {image} --mount data:/data --wait -- sleep 9999"),
+    );
+
+    assert_waits(&fixture, "app update db --user nosuchuser", "/etc/passwd");
+    let change = "app update db --force --unset user --network nosuch";
+    assert_waits(&fixture, change, "unknown network 'nosuch'");
+    Ok(())
 }
 
 #[test]

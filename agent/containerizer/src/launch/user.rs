@@ -63,6 +63,16 @@ pub enum UserError {
     Unmapped(u32),
 }
 
+/// Returns the user that a task names, else the image's default user.
+pub(super) fn name_in_image<'a>(
+    request: &'a ContainerRequest,
+    command_user: Option<&'a str>,
+    image: &'a Image,
+) -> Option<&'a str> {
+    let image_user = Some(image.config().user.as_str()).filter(|user| !user.is_empty());
+    request.overrides.user.as_deref().or(command_user).or(image_user)
+}
+
 impl User {
     /// Resolves the user of a container with an image, using the image's `/etc/passwd` and
     /// `/etc/group`. The user is the one that the task names, else the image's default user, else
@@ -72,9 +82,8 @@ impl User {
         request: &ContainerRequest,
         image: &Image,
     ) -> Result<Self, UserError> {
-        let command_user = spec.command().and_then(|command| command.user.as_ref());
-        let image_user = Some(&image.config().user).filter(|user| !user.is_empty());
-        let mut user = match request.overrides.user.as_ref().or(command_user).or(image_user) {
+        let command_user = spec.command().and_then(|command| command.user.as_deref());
+        let mut user = match name_in_image(request, command_user, image) {
             Some(name) => User::from(image.resolve_user(name)?),
             None => match image.resolve_user(&spec.user) {
                 // The framework's user is an account on the agent's host, so most images do not

@@ -8,7 +8,7 @@ use serde_json::{Map, Value, json};
 
 use super::Endpoint;
 use crate::bridge::burst_bytes;
-use crate::{BRIDGE, Bandwidth, Membership, NetworkError};
+use crate::{BRIDGE, Bandwidth, CLUSTER, Membership, NetworkError};
 
 const EXTENSIONS: [&str; 3] = ["conf", "conflist", "json"];
 
@@ -74,7 +74,7 @@ pub(super) fn find<'a>(
         let names = definitions.iter().map(|definition| definition.name.clone());
         NetworkError::UnknownNetwork {
             name: name.to_owned(),
-            known: [BRIDGE.to_owned()].into_iter().chain(names).collect(),
+            known: [BRIDGE, CLUSTER].map(str::to_owned).into_iter().chain(names).collect(),
         }
     })
 }

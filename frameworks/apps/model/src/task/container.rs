@@ -24,8 +24,8 @@ impl App {
     /// Returns the question whether an agent would launch this app. `default_user` is the user of
     /// the framework.
     pub fn launch_check(&self, default_user: &str) -> v1::master::LaunchCheck {
-        let has_host_user = self.image().is_none() && !self.is_pod();
-        let user = if has_host_user { self.user.as_deref().unwrap_or(default_user) } else { "" };
+        let fallback = if self.image().is_some() { "" } else { default_user };
+        let user = if self.is_pod() { "" } else { self.user.as_deref().unwrap_or(fallback) };
         let container = build(self, &Launch::placeholder(self), &self.placeholder_ports());
         v1::master::LaunchCheck {
             container: container.map(Box::new),
