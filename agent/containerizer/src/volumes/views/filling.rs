@@ -211,22 +211,15 @@ impl<'a> Filling<'a> {
             if self.is_free_for_directory(subpath)? {
                 let target =
                     self.staging.open_or_create(self.data, subpath, FileKind::Directory)?;
-                self.merge(&drafts.join(COMPLETE), &target, subpath, &self.known_paths()?)?;
+                self.merge(&drafts.join(COMPLETE), &target)?;
             }
             fs::rename(drafts.join(PATHS), self.staging.path(PATHS))?;
         }
         Ok(fs::remove_dir_all(drafts)?)
     }
 
-    /// Moves the entries of `from` to the directory `to`, which is at `path` in the volume. Keeps
-    /// all that running tasks have created.
-    fn merge(
-        &self,
-        from: &Path,
-        to: &Inode,
-        path: &Path,
-        known: &HashSet<PathHash>,
-    ) -> io::Result<()> {
+    /// Moves the entries of `from` to the directory `to`. Keeps all that tasks have created.
+    fn merge(&self, from: &Path, to: &Inode) -> io::Result<()> {
         for entry in fs::read_dir(from)? {
             let entry = entry?;
             let name = entry.file_name();
@@ -248,12 +241,11 @@ impl<'a> Filling<'a> {
                 continue;
             }
 
-            // An earlier service may have made the directory, to which the image's user must write.
-            let path = path.join(&name);
-            if !known.contains(&hash(&path)) && Ownership::of(&original).is_default(self.root) {
+            // An earlier task or image has made a directory that this image's user writes to.
+            if Ownership::of(&original).is_default(self.root) {
                 Ownership::of(&copy).apply(&existing.path())?;
             }
-            self.merge(&entry.path(), &existing, &path, known)?;
+            self.merge(&entry.path(), &existing)?;
         }
         Ok(())
     }

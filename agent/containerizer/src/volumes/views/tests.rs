@@ -206,6 +206,18 @@ fn later_user_adds_its_files_and_gets_its_directories() {
 }
 
 #[test]
+fn directory_of_an_earlier_image_goes_to_the_user_of_a_later_image() {
+    let f = Fixture::new();
+    f.write("image/proxy/css/default", "1");
+    f.write("image/data/css/site", "2");
+    chown(f.path("image/data/css"), Some(IMAGE_UID), None).unwrap();
+
+    f.mount_as("/proxy", ROOT, &[]);
+    f.mount_as("/data", APP, &[]);
+    assert_eq!(f.uid("volume/_data/css"), IMAGE_UID);
+}
+
+#[test]
 fn first_of_several_seeds_keeps_its_file() {
     let f = Fixture::new();
     f.write("image/other/seed", "2");
