@@ -443,6 +443,11 @@ impl Workload {
         Some([self.releases.stable()?, self.app()].map(|app| app.config_version()))
     }
 
+    /// Returns the newest release, if its responses have failed it.
+    pub fn rejected_release(&self) -> Option<Timestamp> {
+        self.record.response_check.as_ref()?.failure().map(|_| self.app().config_version())
+    }
+
     pub fn set_traffic(&mut self, traffic: Option<Counts>) {
         if let Some(check) = &mut self.record.response_check {
             check.set_traffic(traffic);

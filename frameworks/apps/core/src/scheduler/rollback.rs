@@ -173,8 +173,10 @@ impl Scheduler {
     fn kept_back_by_data(&self, workload: &Workload, is_only_unhealthy: bool) -> BTreeSet<PathId> {
         let has_used_data =
             workload.releases().release_on_data().is_some() && workload.app().mezzo.job.is_none();
-        // An unhealthy instance keeps running, unless the app is down for its data.
-        let keeps_running = is_only_unhealthy && (!has_used_data || workload.has_ready_instance());
+        // An unhealthy instance may be migrating, so it keeps running unless a site is down for it.
+        let is_site_down =
+            !workload.app().mezzo.routes.is_empty() && !workload.has_ready_instance();
+        let keeps_running = is_only_unhealthy && !(has_used_data && is_site_down);
         if keeps_running || !is_new(workload) || self.pauses_on_failure(workload) {
             return BTreeSet::new();
         }

@@ -54,11 +54,17 @@ impl Scheduler {
     }
 
     /// Returns the test that selects an app's [`backends`](Self::backends).
-    pub(super) fn traffic_rule(&self, app: &PathId) -> fn(&Instance) -> bool {
-        if self.instances(app).any(Instance::is_routed) {
-            Instance::is_routed
-        } else {
-            Instance::is_last_resort
+    pub(super) fn traffic_rule(&self, app: &PathId) -> impl Fn(&Instance) -> bool + use<> {
+        let routed = || self.instances(app).filter(|instance| instance.is_routed());
+        let has_routed = routed().next().is_some();
+        // A release that answers with errors gets requests only if no other release can.
+        let rejected = self.workloads.get(app).and_then(Workload::rejected_release);
+        let avoided =
+            rejected.filter(|release| routed().any(|own| own.app.config_version() != *release));
+
+        move |instance| {
+            let is_fit = if has_routed { instance.is_routed() } else { instance.is_last_resort() };
+            is_fit && Some(instance.app.config_version()) != avoided
         }
     }
 

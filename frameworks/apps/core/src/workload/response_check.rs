@@ -27,7 +27,8 @@ const WARM_UP_PATIENCE: Duration = Duration::from_secs(30);
 /// Maximum time for which the old instances stay to answer their first `GET`. It exceeds the time
 /// that a router waits for a response.
 const BASELINE_WAIT_MAX: Duration = Duration::from_secs(7);
-/// Time without news of the new release after which the verdict is final. It also exceeds that time.
+/// Time without news of the new release after which the verdict is final. It exceeds the time that
+/// a router waits for a response.
 const SILENCE_MAX: Duration = Duration::from_secs(10);
 
 /// The check of one release, from its beginning until it has worked or another release follows.
@@ -76,6 +77,7 @@ impl ResponseCheck {
     /// Ends the check of a release that another release replaces. Returns a check with the same
     /// baseline, because the instances of the stable release may be gone.
     pub fn pass_on(mut self, instances: &Instances, cx: &mut Context) -> ResponseCheck {
+        self.retry(instances, cx);
         self.stop_comparing(instances, cx);
         for instance in self.waiting.iter().filter_map(|id| instances.get(id)) {
             instances.set_timer(instance, cx);
@@ -94,7 +96,7 @@ impl ResponseCheck {
         let conditions = &releases.conditions;
         let may_proceed = conditions.after.is_empty() && conditions.failure.is_none();
         if !is_checked(releases.newest()) {
-            self.failure = None;
+            self.retry(instances, cx);
             self.stop_comparing(instances, cx);
         } else if !is_deploying || !may_proceed || releases.is_proven() || self.failure.is_some() {
             self.stop_comparing(instances, cx);
@@ -193,10 +195,11 @@ impl ResponseCheck {
         }
     }
 
-    /// Gives a failed release another try.
+    /// Gives a failed release another try, and thus requests.
     pub fn retry(&mut self, instances: &Instances, cx: &mut Context) {
         if self.failure.take().is_some() {
             self.stop_comparing(instances, cx);
+            cx.changed_endpoints.insert(instances.target().app.id.clone());
         }
     }
 

@@ -293,14 +293,18 @@ fn correction_of_a_paused_release_is_judged_against_the_stable_release() {
 }
 
 #[test]
-fn paused_release_continues_only_if_it_works_or_opts_out() {
+fn paused_release_gets_no_requests_and_continues_only_if_it_works_or_opts_out() {
     let mut router = Router::default();
     let mut world = serving(1, &json!({"mezzo": {"onFailure": "pause"}}), &router);
+    let old = world.ids(WEB);
     let plan = update(&mut world, json!({"cmd": "500"}));
     router.run(&mut world, 30.0);
     let tasks = world.ids(WEB);
+    assert_eq!(Vec::from_iter(&world.checker.published[WEB]), [&old[0]]);
 
     world.execute(Command::Promote(id(WEB))).unwrap();
+    router.run(&mut world, 1.0);
+    assert_eq!(world.checker.published[WEB].len(), 2);
     router.run(&mut world, 30.0);
     assert_eq!((world.state(&plan), world.ids(WEB), tasks.len()), (Paused, tasks.clone(), 2));
 

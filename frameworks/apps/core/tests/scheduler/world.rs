@@ -617,7 +617,7 @@ impl World {
                 self.site.publish(self.scheduler.catalog(), &app);
                 let definition = self.scheduler.catalog().app(&app).map(Arc::as_ref);
                 self.checker.definition(app.as_str(), definition, true);
-                let routed = self.scheduler.instances(&app).filter(|instance| instance.is_routed());
+                let routed = self.scheduler.backends(&app).filter(|instance| instance.is_routed());
                 self.checker.publish(
                     app.as_str(),
                     routed.map(|instance| instance.task_id().to_string()).collect(),
