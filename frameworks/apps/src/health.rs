@@ -28,7 +28,7 @@ pub(crate) use self::drained_agents::DrainedAgents;
 pub(crate) use self::masters_backup::MastersBackupRecord;
 use self::pace::Pace;
 use self::routes::RouteChecks;
-pub(crate) use self::routes::route_errors;
+pub(crate) use self::routes::{failing_route, route_errors};
 use self::services::ServiceChecks;
 use self::volumes::VolumeChecks;
 use crate::leader::{Handle, State};

@@ -32,6 +32,7 @@ fn broken_release_and_failing_route_each_give_one_message_and_one_end() -> Resul
     let status = ann.mezzo(&["status"])?;
     assert!(!status.status.success());
     assert_contains(&String::from_utf8(status.stdout)?, "have failed within a minute");
+    assert_contains(&ann.run(&words("routes --output json"))?, "have failed within a minute");
 
     ann.run(&words("exec web -- rm outage"))?;
     chat.wait_for(&["RESOLVED /shop/web", "the requests no longer fail"])?;

@@ -64,6 +64,16 @@ pub(crate) fn route_errors(state: &State, app: &App) -> Option<String> {
     }
 }
 
+/// Describes the errors on one route of an app, while most of its requests fail.
+pub(crate) fn failing_route(state: &State, id: &PathId, key: &RouteKey) -> Option<String> {
+    let history = state.node.routers.read(|fleet| {
+        let counters = &fleet.counters;
+        (counters.of(key).errors > 0).then(|| counters.route_history(Instant::now(), key))
+    })?;
+    let RouteHealth::Failing(summary) = RouteHealth::of(key, &history) else { return None };
+    state.core.catalog().app(id)?.mezzo.checks_responses().then_some(summary)
+}
+
 /// Returns the state of an app's worst route, or `None` if the app needs no check. The first app of
 /// a shared route stands for all its apps.
 fn health_of(state: &State, app: &App) -> Option<RouteHealth> {

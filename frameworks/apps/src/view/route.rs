@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 use crate::embedded_router::moved_ports;
 use crate::endpoints;
-use crate::health::route_errors;
+use crate::health::{failing_route, route_errors};
 use crate::leader::State;
 use crate::routers::{https_obstacle, passthrough_obstacle};
 
@@ -195,6 +195,7 @@ impl RouteView<'_> {
             if status.unreached || self.broken_path(id, route).is_some() {
                 status.problems.push(self.describe_unreached(id, route));
             }
+            status.problems.extend(failing_route(self.state, id, &status.key));
             status.failed = self.has_failed(route, &status);
             if status.switching {
                 // The switch also waits until the masters have stored the certificate.
