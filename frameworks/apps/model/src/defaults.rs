@@ -22,7 +22,7 @@
 //! All ways share the remaining defaults: of rollbacks, launch delays, unreachable agents,
 //! capabilities, and limits on processes.
 //!
-//! The scheduler applies the table to the fields that a request [omits](Omissions). Only the
+//! The scheduler applies the table to the fields that a request omits. Only the
 //! translation of a Compose file knows which keys the file lacks, so it reads its exceptions here.
 
 use std::ops::Not;

@@ -136,8 +136,8 @@ impl App {
         paths
     }
 
-    /// Returns whether the user has chosen a place for the files at `path`: a mount at that path, or
-    /// a writable mount above it. A directory that ends with the task does not count.
+    /// Returns whether the user has chosen a place for the files at `path`: a mount at that path,
+    /// or a writable mount above it. A directory that ends with the task does not count.
     fn keeps(&self, path: &str) -> bool {
         let volumes = self.container_request().map(|request| request.volumes).unwrap_or_default();
         let covering = volumes.iter().filter(|volume| Path::new(path).starts_with(&volume.target));

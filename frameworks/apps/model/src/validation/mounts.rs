@@ -22,7 +22,14 @@ pub(super) fn validate(app: &App, errors: &mut Invalid) {
         return;
     }
     if let Some(other) = conflict(app) {
-        errors.add("/mezzo/volumes", format!("cannot be combined with {other}"));
+        let of_image = app.mounts().iter().find(|mount| mount.from_image).map(|mount| {
+            format!(
+                " (the image's VOLUME {} has a volume, unless --temporary names it)",
+                mount.path
+            )
+        });
+        let origin = of_image.unwrap_or_default();
+        errors.add("/mezzo/volumes", format!("cannot be combined with {other}{origin}"));
     }
     reservations(app, errors, "in an app with volumes");
     errors.each("/mezzo/volumes", app.mounts(), |entry, errors| mount(app, entry, errors));
