@@ -6,7 +6,7 @@ import type { DryRun } from "./useDryRun";
 /** Shows what a deployment would change, or why the scheduler would refuse it. */
 export function Plan({ dryRun }: { dryRun?: DryRun }) {
   if (!dryRun) return <p className="muted">The scheduler checks your changes while you type.</p>;
-  const { text, problems, changes = [], error } = dryRun;
+  const { text, problems, changes = [], effects = [], error } = dryRun;
   return (
     <div className="plan stack">
       {error && <Notice tone="bad">{error}</Notice>}
@@ -16,6 +16,9 @@ export function Plan({ dryRun }: { dryRun?: DryRun }) {
         </Notice>
       ))}
       <PlannedChanges changes={changes} />
+      {effects.map((effect) => (
+        <p key={effect}>{effect}</p>
+      ))}
     </div>
   );
 }

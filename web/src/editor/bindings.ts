@@ -71,13 +71,17 @@ export function autoscale(...path: Path): Binding {
 const FIRST_CHECK = ["healthChecks", 0];
 
 /** A path makes the first check an HTTP check. A new app without checks gets the default check. */
-export const healthPath = adjusting(mainField(text(...FIRST_CHECK, "path")), (definition, input) => {
-  if (!valueAt(definition, FIRST_CHECK)) return withValue(definition, ["healthChecks"], undefined);
+export const healthPath = adjusting(
+  mainField(text(...FIRST_CHECK, "path")),
+  (definition, input) => {
+    if (!valueAt(definition, FIRST_CHECK))
+      return withValue(definition, ["healthChecks"], undefined);
 
-  const { protocol, command, ...check } = asObject(valueAt(definition, FIRST_CHECK));
-  if (!input || show(protocol).includes("HTTP")) return definition;
-  return withValue(definition, FIRST_CHECK, { ...check, protocol: "MESOS_HTTP" });
-});
+    const { protocol, command, ...check } = asObject(valueAt(definition, FIRST_CHECK));
+    if (!input || show(protocol).includes("HTTP")) return definition;
+    return withValue(definition, FIRST_CHECK, { ...check, protocol: "MESOS_HTTP" });
+  },
+);
 
 /** The default type of a container, `DOCKER`, requires an image. */
 export const image = adjusting(mainField(text("container", "docker", "image")), withValidType);

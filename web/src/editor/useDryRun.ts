@@ -16,6 +16,8 @@ export interface DryRun {
   text: string;
   problems: Problem[];
   changes?: AppChange[];
+  /** The scheduler's sentences about volumes, routes and losses. */
+  effects?: string[];
   /** A refusal that concerns no field. */
   error?: string;
 }
@@ -49,13 +51,13 @@ async function dryRun(text: string, mode: Apply["mode"], defaults?: AppDefaults)
   const { definition, syntaxError } = parse(text);
   if (syntaxError) return { text, problems: [syntaxError] };
   try {
-    const { changes } = await apply({
+    const { changes, effects } = await apply({
       definition: withDefaults(definition, defaults),
       mode,
       defaults: "mezzo",
       dryRun: true,
     });
-    return { text, problems: [], changes };
+    return { text, problems: [], changes, effects };
   } catch (error) {
     const fields = error instanceof Refusal ? error.fields : [];
     const problems = fields.map(({ path, message }) => locate(text, path, message));

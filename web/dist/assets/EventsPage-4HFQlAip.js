@@ -1,1 +1,0 @@
-import{Ct as e,Jt as n}from"./index-CnWpK4pu.js";import{t}from"./Journal-B6Ko2YWo.js";var r=n();function i(){return r.jsx(e,{title:`Events`,command:`mezzo events`,children:r.jsx(t,{})})}export{i as default};
