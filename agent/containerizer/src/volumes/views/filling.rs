@@ -175,18 +175,22 @@ impl<'a> Filling<'a> {
             Lookup::Found(found) => found.is_empty_directory()?,
             Lookup::Missing | Lookup::Obstructed => true,
         };
+
         let mut added = Vec::new();
+        let mut has_drafts = false;
         files.write_selection_to(&drafts.join(PARTIAL), |path, is_directory| {
             let path = subpath.join(path);
             let is_new = is_empty || !known.contains(&hash(&path));
             added.extend(is_new.then(|| hash(&path)));
-            Ok(match self.data.find(&path)? {
+            let is_selected = match self.data.find(&path)? {
                 Lookup::Missing => is_new,
                 Lookup::Found(found) => is_directory && found.metadata()?.is_dir(),
                 Lookup::Obstructed => false,
-            })
+            };
+            has_drafts |= is_selected;
+            Ok(is_selected)
         })?;
-        if added.is_empty() {
+        if added.is_empty() && !has_drafts {
             return Ok(());
         }
 

@@ -209,7 +209,8 @@ fn later_user_adds_its_files_and_gets_its_directories() {
 fn directory_of_an_earlier_image_goes_to_the_user_of_a_later_image() {
     let f = Fixture::new();
     f.write("image/proxy/css/default", "1");
-    f.write("image/data/css/site", "2");
+    f.write("image/proxy/seed", "1");
+    f.write("image/data/css/default", "2");
     chown(f.path("image/data/css"), Some(IMAGE_UID), None).unwrap();
 
     f.mount_as("/proxy", ROOT, &[]);
