@@ -342,6 +342,7 @@ impl Scheduler {
         let is_warming_up = |peer: &Workload| {
             let mut starts = peer.instances().filter_map(|instance| instance.task.started_at);
             peer.app().has_data()
+                && peer.app().mezzo.job.is_none()
                 && peer.app().volume_written_with(app).is_none()
                 && starts.any(|start| self.cx.time().since(start) < DATABASE_WARM_UP)
         };

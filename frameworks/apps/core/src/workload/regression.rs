@@ -96,8 +96,13 @@ impl Baseline {
             .map(|counts| (counts.requests > 0).then(|| working(counts).is_some()))
     }
 
-    pub fn has_errors(&self) -> bool {
-        self.outline().contains(&Some(false))
+    /// Returns whether the latest responses, or else those before the update, were good.
+    pub fn has_worked(&self) -> bool {
+        if self.is_known() {
+            !self.outline().contains(&Some(false))
+        } else {
+            working(self.earlier).is_some()
+        }
     }
 
     /// Returns the responses to a `selection` of the old release's visitors, if they are good.

@@ -24,6 +24,8 @@ use crate::{Effect, Instance, InstanceId};
 const PATIENCE: Duration = Duration::from_secs(10);
 /// The same time for 502, 503 and 504, with which servers answer while they warm up.
 const WARM_UP_PATIENCE: Duration = Duration::from_secs(30);
+/// Maximum time for which the starts of other apps excuse errors. An app may restart without end.
+const DISTURBANCE_MAX: Duration = Duration::from_mins(5);
 /// Maximum time for which the old instances stay to answer their first `GET`. It exceeds the time
 /// that a router waits for a response.
 const BASELINE_WAIT_MAX: Duration = Duration::from_secs(7);
@@ -55,6 +57,8 @@ struct Comparison {
     lacks_routers: bool,
     /// True while an instance of the new release gets requests.
     is_serving: bool,
+    /// The monotonic time at which `is_serving` has changed.
+    changed_ns: u64,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -93,8 +97,9 @@ impl ResponseCheck {
         instances: &mut Instances,
         cx: &mut Context,
     ) {
-        let conditions = &releases.conditions;
-        let may_proceed = conditions.after.is_empty() && conditions.failure.is_none();
+        // A release that waits for other apps is compared too, so that its baseline precedes their
+        // restarts.
+        let may_proceed = releases.conditions.failure.is_none();
         if !is_checked(releases.newest()) {
             self.retry(instances, cx);
             self.stop_comparing(instances, cx);
@@ -165,16 +170,16 @@ impl ResponseCheck {
         }
 
         let outline = self.baseline.outline();
-        if !sample.old.is_empty() {
+        let is_excused = is_disturbed && sample.old.error_status != 0 && self.baseline.has_worked();
+        if !sample.old.is_empty() && !is_excused {
             self.baseline.responses = comparison.old.add(cx.now, sample.old);
-            if !(is_disturbed && self.baseline.has_errors()) {
-                comparison.awaits_baseline &= !self.baseline.is_known();
-            } else if comparison.awaits_baseline {
-                set_timer(instances, AppTimer::Baseline, Some(BASELINE_WAIT_MAX), cx);
-            }
+            comparison.awaits_baseline &= !self.baseline.is_known();
         }
 
-        if is_disturbed && let Verdict::Bad { since_ns, .. } = &mut comparison.verdict {
+        if is_disturbed
+            && cx.now.since(comparison.changed_ns) < DISTURBANCE_MAX
+            && let Verdict::Bad { since_ns, .. } = &mut comparison.verdict
+        {
             *since_ns = cx.now.mono_ns;
         }
 
@@ -226,9 +231,9 @@ impl ResponseCheck {
         self.comparison.is_some()
     }
 
-    /// Returns whether the update waits for responses that are still to come.
+    /// Returns whether instances wait for a verdict that is still to come.
     pub fn is_awaited(&self) -> bool {
-        self.awaits_baseline() || (self.is_comparing() && !self.waiting.is_empty())
+        self.is_comparing() && !self.waiting.is_empty()
     }
 
     /// Returns whether the old instances must stay until they have answered a `GET`.
@@ -256,6 +261,7 @@ impl Comparison {
         let is_serving = is_any_routed(instances, Mark::Current, is_current);
         if is_serving != self.is_serving {
             self.is_serving = is_serving;
+            self.changed_ns = cx.now.mono_ns;
             self.new = Recent::default();
             self.verdict = Verdict::Pending;
             set_timer(instances, AppTimer::Verdict, is_serving.then_some(SILENCE_MAX), cx);

@@ -158,14 +158,17 @@ fn app_that_stops_first_is_judged_as_if_its_database_had_not_restarted() {
 
     // With `slow`, a health check shows the database's state. After 0.1 s, the old release has
     // answered.
-    for (database, outage_delay) in [("slow", 0.1), ("v2", 0.1), ("v2", 0.0)] {
+    let cases = [("slow", 0.1, false), ("slow", 0.1, true), ("v2", 0.1, false), ("v2", 0.0, false)];
+    for (database, outage_delay, depends) in cases {
         for (command, expected) in [("v2", Succeeded), ("500", Failed)] {
             let mut router = Router::with(CROWD);
             let mut world = serving(1, &stop_first(), &router);
             world.apply(&[site(1, &running("v1")), db("v1")]).unwrap();
             router.run(&mut world, 20.0);
 
-            let change = world.define(&[site(1, &running(command)), db(database)]);
+            let mut web = site(1, &running(command));
+            web["dependencies"] = if depends { json!(["/shop/db"]) } else { json!([]) };
+            let change = world.define(&[web, db(database)]);
             let plan = world.request(change, by_ann(Source::File), true).unwrap();
             router.run(&mut world, outage_delay);
             router.is_database_down = true;
@@ -176,6 +179,25 @@ fn app_that_stops_first_is_judged_as_if_its_database_had_not_restarted() {
             router.run(&mut world, 90.0);
             assert_eq!(world.state(&plan), expected, "{database} after {outage_delay}");
         }
+    }
+}
+
+#[test]
+fn peer_that_never_becomes_ready_delays_neither_a_repair_nor_a_verdict_for_long() {
+    let running = |command: &str| {
+        let mut fields = stop_first();
+        fields["cmd"] = json!(command);
+        site(1, &fields)
+    };
+    let peer = app("/shop/proxy", 1, json!({"cmd": "hang", "mezzo": {"progressDeadline": 3600}}));
+
+    for (old, new, seconds, expected) in [("500", "v2", 15.0, "v2"), ("v1", "500", 330.0, "v1")] {
+        let mut router = Router::with(CROWD);
+        let mut world = serving(1, &running(old), &router);
+        let change = world.define(&[running(new), peer.clone()]);
+        world.request(change, by_ann(Source::File), true).unwrap();
+        router.run(&mut world, seconds);
+        assert_eq!(world.commands(WEB), [expected]);
     }
 }
 
