@@ -166,6 +166,8 @@ fn hung_plugin_delays_only_the_end_of_its_own_task() {
         &script,
     );
     wait_for_content(&gate, "written");
+    // An agent reports a delayed end only for a task whose start it has recorded.
+    wait("the start", || fixture.mezzo(&["ps"]).contains("running").then_some(()));
 
     plugin.signal(Signal::SIGSTOP);
     fixture.cluster.kill_agent().expect("the agent should be killed");
