@@ -68,6 +68,8 @@ enum Verdict {
     Good,
     Bad {
         since_ns: u64,
+        /// True once the errors have looked like a warm-up. Later errors may be of single paths.
+        is_warming_up: bool,
         regression: Regression,
     },
 }
@@ -288,15 +290,16 @@ impl Comparison {
             return None;
         };
 
-        let since_ns = if let Verdict::Bad { since_ns, .. } = self.verdict {
+        let mut is_warming_up = (502..=504).contains(&regression.status);
+        let since_ns = if let Verdict::Bad { since_ns, is_warming_up: was, .. } = self.verdict {
+            is_warming_up |= was;
             since_ns
         } else {
             withdraw_approval(instances, cx);
             cx.now.mono_ns
         };
-        self.verdict = Verdict::Bad { since_ns, regression };
+        self.verdict = Verdict::Bad { since_ns, is_warming_up, regression };
 
-        let is_warming_up = (502..=504).contains(&regression.status);
         let patience = if is_warming_up { WARM_UP_PATIENCE } else { PATIENCE };
         (still_fails && cx.now.since(since_ns) >= patience).then_some(regression)
     }

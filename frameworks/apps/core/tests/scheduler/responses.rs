@@ -228,6 +228,13 @@ fn one_broken_path_rolls_nothing_back() {
 }
 
 #[test]
+fn broken_path_does_not_cut_a_warm_up_short() {
+    for visitors in [&[(BUGGY_PATH, 100)][..], &[(BUGGY_PATH, 100), (1, 1)]] {
+        assert_eq!(outcomes("warm", &Router::with(visitors)), [Succeeded; 2], "{visitors:?}");
+    }
+}
+
+#[test]
 fn good_release_waits_only_for_its_first_response_and_never_long_for_a_router() {
     let silent = Router { is_silent: true, ..Router::default() };
     for mut fields in [json!({}), stop_first()] {

@@ -5,7 +5,7 @@
 //! | `500`, `503` | That status |
 //! | `mostly` | 500, except for every twentieth request |
 //! | `rarely` | 500 for every tenth request |
-//! | `warm` | 503 for its first 20 s |
+//! | `warm` | 503 for its first 20 s, and then as `bug` |
 //! | `late` | 500 after its first 20 s |
 //! | `index` | 500, except on the route's own path |
 //! | `front` | 500 on the route's own path |
@@ -112,7 +112,7 @@ impl Router {
             "late" if !is_young => 500,
             "index" if !is_index => 500,
             "front" if is_index => 500,
-            "bug" if path == BUGGY_PATH => 500,
+            "bug" | "warm" if path == BUGGY_PATH => 500,
             _ if is_index && self.lacks_index => 404,
             _ => 200,
         }
