@@ -34,12 +34,13 @@ mod secret;
 mod show;
 mod sole_images;
 mod tasks;
+mod turn;
 mod versions;
 mod volumes;
 
 use mezzo_apps_model::api::{Apply, ApplyMode, PREFIX, Restart};
 use mezzo_apps_model::defaults::DefaultSet;
-use mezzo_apps_model::{PathId, unbuilt_image};
+use mezzo_apps_model::{PathId, Timestamp, unbuilt_image};
 use mezzo_builds::BuiltImage;
 use serde_json::Value;
 
@@ -61,7 +62,7 @@ pub(crate) use self::journal::{EventsArguments, events};
 pub(crate) use self::list::{AppRow, now, readiness};
 pub(crate) use self::logs::{app_of, log_name};
 pub(crate) use self::names::{names, suggest_name, takes_name};
-pub(crate) use self::notify::{NotifyArguments, notify};
+pub(crate) use self::notify::{NotifyArguments, notify, targets_added_by};
 use self::project::{MessageFlag, PullFlag};
 pub(crate) use self::routes::settings::{RouterSettingsArguments, router_settings};
 pub(crate) use self::routes::{RoutesArguments, routes};
@@ -71,7 +72,7 @@ pub(crate) use self::secret::{
 };
 pub(crate) use self::sole_images::SoleImages;
 pub(crate) use self::tasks::{AppTasks, instance_of};
-pub(crate) use self::volumes::{all_volumes, is_superseded, volume_name};
+pub(crate) use self::volumes::all_volumes;
 use crate::arguments::Global;
 use crate::output::failure::{Failure, note};
 use crate::task::logs::LogOptions;
@@ -209,10 +210,10 @@ enum CommonCommand {
         #[command(flatten)]
         deploy: DeployFlags,
     },
-    /// Stop all instances of an app, a job or a project, and delete the definitions. A project's
-    /// volumes are kept, unless you remove the whole project with --force.
+    /// Stop all instances of an app, a job or a project, and delete the definitions. The volumes
+    /// are kept, unless you pass --delete-data.
     #[command(alias = "remove", alias = "delete")]
-    #[command(mut_arg("force", |flag| flag.help("Confirm the loss of volumes, or of a certificate that other apps use")))]
+    #[command(mut_arg("force", |flag| flag.help("Also remove subgroups, or a certificate that other apps use. Deletes no data")))]
     Rm {
         #[command(flatten)]
         app: Name,
@@ -262,8 +263,10 @@ impl<F: clap::Args + SpecificFlags> Definition<F> {
     /// Creates or updates the app.
     async fn apply(&mut self, client: &Client, mode: ApplyMode) -> Result<(), Failure> {
         let id = self.app.id(client)?;
+        let mut began_at = None;
         if let Some(build) = self.build.build(id.segments().next_back().unwrap_or_default()) {
-            self.build_image(client, Sources::read(build).await?.for_app(&id), mode).await?;
+            began_at =
+                self.build_image(client, Sources::read(build).await?.for_app(&id), mode).await?;
         } else if let Some(name) = self.task.image()
             && name.starts_with(BuiltImage::SCHEME)
         {
@@ -271,16 +274,18 @@ impl<F: clap::Args + SpecificFlags> Definition<F> {
             self.task.set_image(image.to_string());
         }
 
-        deploy::apply(client, self.request(client, mode).await?, &self.deploy).await
+        let request = Apply { began_at, ..self.request(client, mode).await? };
+        deploy::apply(client, request, &self.deploy).await
     }
 
-    /// Makes the image of `sources` the app's image. A dry run builds nothing.
+    /// Makes the image of `sources` the app's image, and returns the scheduler's time before
+    /// the build. A dry run builds nothing.
     async fn build_image(
         &mut self,
         client: &Client,
         sources: Sources,
         mode: ApplyMode,
-    ) -> Result<(), Failure> {
+    ) -> Result<Option<Timestamp>, Failure> {
         // A trial finds the app's role, and shows a mistake in the flags before a long build.
         self.task.set_image(unbuilt_image(sources.name()));
         let request = self.request(client, mode).await?;
@@ -297,7 +302,7 @@ impl<F: clap::Args + SpecificFlags> Definition<F> {
         } else {
             note(&format!("would build {}", sources.name()));
         }
-        Ok(())
+        Ok(plan.planned_at)
     }
 
     async fn request(&self, client: &Client, mode: ApplyMode) -> Result<Apply, Failure> {
@@ -430,8 +435,5 @@ async fn remove(client: &Client, name: &Name, flags: &DeployFlags) -> Result<(),
             .hint(format!("if you mean that, run `mezzo app rm {id}`")));
     }
 
-    match project {
-        Some(found) => project::remove(client, &found, flags).await,
-        None => deploy::remove(client, &id, flags).await,
-    }
+    deploy::remove(client, &id, flags).await
 }

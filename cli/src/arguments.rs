@@ -39,6 +39,7 @@ use crate::cluster::plugins::PluginsCommand;
 use crate::cluster::ui::UiArguments;
 use crate::cluster::volumes::VolumesArguments;
 use crate::cluster::{ClusterCommand, LoginArguments, LoginsCommand, UsersCommand};
+use crate::consent::Consent;
 #[cfg(feature = "daemons")]
 use crate::daemon::{
     self, certs::CertsArguments, dev::DevFlags, doctor::DoctorArguments, registry::LogCommand,
@@ -126,6 +127,9 @@ pub(crate) struct Global {
     #[arg(short, long, value_enum, value_name = "FORMAT", default_value_t = Format::Table)]
     #[arg(global = true, help_heading = "Output")]
     pub(crate) output: Format,
+
+    #[command(flatten)]
+    pub(crate) consent: Consent,
 
     /// The identity from `MEZZO_LOGIN`, which replaces the flags.
     #[arg(skip)]
@@ -281,15 +285,15 @@ pub(crate) enum Command {
     ///
     /// This cannot be undone. If the agent still runs or returns, it kills its tasks. Stateful
     /// services give up their volumes on the agent, and replace those nodes. The command deletes no
-    /// files.
+    /// files. If the agent has the only copy of any data, the command needs --delete-data.
     MarkAgentGone {
         /// The agent's name, address or id, as `mezzo agents` shows it.
         agent: String,
-        /// Proceed although the agent runs, and has volumes or the only copy of a built image.
+        /// Proceed although the agent runs instances that no other agent can take.
         #[arg(long)]
         force: bool,
     },
-    /// Kill an agent's tasks and stop offering its resources until it is reactivated.
+    /// Move an agent's tasks away, and stop offering its resources until it is reactivated.
     Drain(DrainArguments),
     /// Stop offering an agent's resources. Its tasks keep running.
     Deactivate {

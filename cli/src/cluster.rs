@@ -100,12 +100,14 @@ pub(crate) enum ClusterCommand {
     #[command(alias = "list")]
     Ls,
     /// Remove a machine permanently, end its tasks, and lock it out.
+    ///
+    /// If the machine has the only copy of any data, the command needs --delete-data.
     #[command(alias = "remove")]
     Rm {
         /// Name or IP address of the machine, as `mezzo cluster ls` shows them.
         machine: String,
-        /// Proceed although the machine runs, and has volumes or the only copy of a built image.
-        /// After a restore, also lock out a machine that is newer than the backup.
+        /// Proceed although the machine runs instances that no other agent can take. After
+        /// a restore, also lock out a machine that is newer than the backup.
         #[arg(long)]
         force: bool,
         /// After a restore, take MACHINE for the --hostname with which an unlisted machine joined.
@@ -125,7 +127,7 @@ pub(crate) async fn cluster(global: &Global, command: ClusterCommand) -> Result<
         #[cfg(feature = "daemons")]
         ClusterCommand::Readdress(arguments) => machine::readdress::readdress(arguments).await,
         #[cfg(feature = "daemons")]
-        ClusterCommand::Reset(arguments) => machine::reset::reset(arguments).await,
+        ClusterCommand::Reset(arguments) => machine::reset::reset(global, arguments).await,
         #[cfg(feature = "daemons")]
         ClusterCommand::ResetStep(arguments) => machine::reset_step::run(arguments).await,
         ClusterCommand::Token(command) => tokens::token(global, command).await,

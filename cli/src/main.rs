@@ -10,6 +10,7 @@
 //! | `cluster` | setting up and operating a cluster |
 //! | `daemon` | the daemons, and the commands that work on their files |
 //! | `client` | finding and calling the masters, agents and schedulers |
+//! | `consent` | the flags and the questions that confirm harms |
 //! | `output` | tables, JSON, error messages and exit codes |
 //! | `platform` | differences between Unix and Windows |
 //!
@@ -24,6 +25,7 @@ mod arguments;
 mod backup;
 mod client;
 mod cluster;
+mod consent;
 #[cfg(feature = "daemons")]
 mod daemon;
 mod output;

@@ -18,7 +18,7 @@ use self::pebble::Pebble;
 use crate::enrollment::{Curl, assert_contains, url};
 
 pub const HOST: &str = "shop.example.org";
-pub const ADD_ROUTE: &str = "app update web --route https://shop.example.org";
+pub const ADD_ROUTE: &str = "app update web --allow-downtime --route https://shop.example.org";
 
 pub fn words(line: &str) -> Vec<&str> {
     line.split(' ').collect()
@@ -131,7 +131,7 @@ fn developer_renews_certificate_in_secret_without_restart() -> Result<()> {
 
     // The route returns with the version that served, although the latest version is unusable.
     store(foreign.pem())?;
-    let typo = "app update web --route https://typo.example.org --wait";
+    let typo = "app update web --route https://typo.example.org --wait --allow-downtime";
     assert_contains(&ann.error_of(&words(typo))?, "--route");
     ann.run(&words(&format!("{ADD_ROUTE} --certificate tls@4 --wait")))?;
     retry("the restored site", || visit(&new))?;

@@ -20,6 +20,7 @@ mod exec;
 mod false_alarms;
 mod first_week;
 mod framework;
+mod harms;
 mod https;
 mod images;
 mod languages;

@@ -47,8 +47,8 @@ test("an operator inspects and changes the cluster", async ({ page, user }) => {
 
   await test.step("take a machine through maintenance", async () => {
     await user.openScreen("Maintenance");
-    await user.perform("Schedule", { Machines: "node7", "Duration in hours": "2" });
-    await expect(user.rows("Machines", "node7")).toContainText("2 h");
+    await user.perform("Schedule", { Machines: "127.0.0.1", "Duration in hours": "2" });
+    await expect(user.rows("Machines", "127.0.0.1")).toContainText("2 h");
     await user.perform("Take down");
     await user.perform("Bring up");
     await expect(user.main).toContainText("No maintenance is scheduled");

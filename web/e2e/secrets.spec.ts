@@ -27,9 +27,7 @@ test("a secret is set, deployed and removed, and no value comes back", async ({
 
   await user.activate(user.button("Remove"));
   await user.fill({ "Type “db/password” to confirm": "db/password" });
-  await user.activate(user.button("Remove", user.dialog));
-  await expect(user.dialog.getByRole("alert")).toContainText("is used by /db");
-  await user.dialog.getByRole("checkbox").check();
+  await expect(user.dialog.getByRole("status")).toContainText("is used by /db");
   await user.activate(user.button("Remove", user.dialog));
   await expect(user.main).toContainText("No secrets");
 

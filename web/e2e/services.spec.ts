@@ -22,7 +22,7 @@ test("a drain lists the nodes on its agent", async ({ page, user }) => {
   await page.goto("/ui/agents");
   await user.openRow("Agents");
   await user.activate(user.button("Drain"));
-  await expect(user.dialog.getByRole("listitem")).toHaveText([/web-0 of notes/, /web-1 of notes/]);
+  await expect(user.dialog.getByRole("listitem")).toHaveText([/web-0 stops/, /web-1 stops/]);
 
   const [agent] = JSON.parse(mezzo("agents", "--output=json"));
   expect(mezzo("drain", agent.agent_id, "--dry-run")).toMatch(/service +notes +web-0/);

@@ -12,7 +12,8 @@ test("no screen is green while an agent is silent", async ({ page, user }) => {
     await page.goto("/ui/agents");
     await user.openRow("Agents");
     await user.activate(user.button("Drain"));
-    await expect(user.dialog.getByRole("listitem")).toHaveText([/\/db\.0: .*volume/]);
+    await expect(user.dialog).toContainText(/\/db\.0 cannot move: .*volume/);
+    await expect(user.button("Drain", user.dialog)).toBeDisabled();
     await expect(user.dialog.getByRole("status")).toHaveCount(1);
     await user.activate(user.button("Cancel", user.dialog));
   });

@@ -39,6 +39,7 @@ const PURE: &[&str] = &[
     "mezzo-limits",
     "mezzo-text",
     "mezzo-toolkit",
+    "mezzo-harms",
     "mezzo-instances",
     "mezzo-journal",
     "mezzo-apps-certificates",

@@ -3,6 +3,7 @@
 
 mod archive;
 mod images;
+mod origin;
 mod requests;
 mod routes;
 
@@ -14,7 +15,9 @@ use std::time::UNIX_EPOCH;
 use mezzo_apps_compose::{DefaultFiles, Options, Translation, translate};
 use mezzo_apps_model::api::{self, Apply, PREFIX, Plan};
 use mezzo_apps_model::defaults::DefaultSet;
+use mezzo_apps_model::project::ComposeFile;
 use mezzo_apps_model::{App, PathId, Timestamp};
+use mezzo_harms::HarmKind;
 use mezzo_sdk::v1::master::response::GetAgents;
 use serde_json::Value;
 
@@ -110,13 +113,18 @@ pub(super) async fn apply(
 
     let stored = &options.apps;
     if !deploy.force {
-        check_unconfirmed(&translation, stored)?;
+        check_replaced_volumes(&translation)?;
     }
     translation.check_volumes(stored);
 
-    let requests = Requests {
+    let mut requests = Requests {
         client,
         template: Apply {
+            compose_file: Some(ComposeFile {
+                services: translation.ids.clone(),
+                is_unnamed: translation.is_unnamed,
+                origin: origin::of(&options.directory).await,
+            }),
             dry_run: deploy.dry_run,
             force: deploy.force,
             must_start: true,
@@ -136,7 +144,11 @@ pub(super) async fn apply(
         images.insert_into(&mut translation);
     }
     let mut plan = requests.check(&mut translation).await?;
+    requests.template.began_at = plan.planned_at;
     images::print_registry_images(&translation);
+
+    // The other harms depend on the images, and on the services that start.
+    requests.confirm(&plan, &[HarmKind::Overwrite]).await?;
 
     // The new images may declare volumes, ports and checks, which need another dry run.
     if !deploy.dry_run && !images.are_built() {
@@ -152,7 +164,9 @@ pub(super) async fn apply(
         plan = requests.check(&mut translation).await?;
     }
 
-    routes::check_other_apps(&translation, stored, &requests.remove)?;
+    if !flags.no_start {
+        requests.confirm(&plan, &HarmKind::ALL).await?;
+    }
     if deploy.dry_run {
         images.print_missing();
         print_uploads(&translation);
@@ -269,16 +283,7 @@ async fn check_deliveries(client: &Client, translation: &Translation) -> Result<
     Ok(())
 }
 
-/// Refuses the changes that need `--force`.
-fn check_unconfirmed(translation: &Translation, stored: &[App]) -> Result<(), Failure> {
-    if translation.is_unrelated_to(stored) {
-        return Err(Failure::new(format!(
-            "the file has none of the services of {}, so it may belong to another project",
-            translation.group
-        ))
-        .hint("choose another name with --group, or confirm with --force"));
-    }
-
+fn check_replaced_volumes(translation: &Translation) -> Result<(), Failure> {
     if let Some(import) = translation.imports.iter().find(|import| import.replaces_data) {
         return Err(Failure::new(format!(
             "{} does not fit into a release, so --send would replace its whole volume",

@@ -2,17 +2,15 @@
 
 use std::time::Duration;
 
-use hyper::Method;
-use mezzo_apps_model::api::{Apply, ApplyMode, Deployment, PREFIX, Restart, RunState};
-use mezzo_apps_model::{
-    AppChange, AppDefinition, ChangeKind, FieldChange, PathId, Route, Timestamp,
-};
+use hyper::{Method, StatusCode};
+use mezzo_apps_model::api::{Apply, ApplyMode, Deployment, PREFIX, Plan, Remove, Restart};
+use mezzo_apps_model::{AppChange, AppDefinition, ChangeKind, FieldChange, PathId, Route};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::builds::abbreviate_images;
 use super::client::{Client, RequestError};
-use super::{holds, list, progress, show, volumes};
+use super::{holds, progress, show, turn};
 use crate::arguments::values::positive_duration;
 use crate::output::failure::{Failure, note};
 
@@ -37,8 +35,7 @@ pub(super) struct DeployFlags {
     pub(super) dry_run: bool,
 
     /// Replace a release that is still making progress, and make the change even if it breaks an
-    /// HTTPS site, isolates a project from its clients, leaves the data of a VOLUME behind, loses
-    /// the files of tasks from Mezzo 0.2, or lets a Compose service wait for room.
+    /// HTTPS site, isolates a project from its clients, or lets a Compose service wait for room.
     #[arg(long)]
     pub(super) force: bool,
 
@@ -68,6 +65,10 @@ impl WaitFlags {
         self.wait_timeout.is_some()
     }
 
+    pub(super) fn limit(&self) -> Duration {
+        self.wait_timeout.unwrap_or(Duration::MAX)
+    }
+
     /// Runs `waiting` if the flags ask for that.
     pub(super) async fn run(
         &self,
@@ -76,7 +77,7 @@ impl WaitFlags {
         if !self.wait {
             return Ok(());
         }
-        let limit = self.wait_timeout.unwrap_or(Duration::MAX);
+        let limit = self.limit();
         tokio::time::timeout(limit, waiting).await.unwrap_or_else(|_| {
             Err(Failure::new(format!("stopped waiting after {limit:?}; the change continues"))
                 .hint("`mezzo app explain NAME` says why instances do not start, and `mezzo routes` why routes do not work"))
@@ -91,7 +92,13 @@ pub(super) async fn apply(
     flags: &DeployFlags,
 ) -> Result<(), Failure> {
     let body = Apply { force: flags.force, dry_run: flags.dry_run, ..body };
-    request(client, &format!("{PREFIX}/apply"), body, flags).await
+    let path = format!("{PREFIX}/apply?showValues={}", flags.values.show_values);
+    let plan = if flags.waits() {
+        turn::submit(client, &path, body, flags.wait.limit()).await?
+    } else {
+        client.submit(&path, body).await?
+    };
+    report(client, plan, flags).await
 }
 
 /// Sends a request that is answered with a plan, and prints the plan.
@@ -102,17 +109,32 @@ pub(super) async fn request(
     flags: &DeployFlags,
 ) -> Result<(), Failure> {
     let path = format!("{path}?showValues={}", flags.values.show_values);
-    let plan = client.submit(&path, body).await?;
-    let effects = plan.effects.iter().map(|effect| format!("{effect}\n"));
-    show::print_with_old_keys(
-        client,
-        &plan,
-        &String::from_iter(plan.changes.iter().map(describe).chain(effects)),
-    )?;
+    report(client, client.submit(&path, body).await?, flags).await
+}
+
+/// Prints a plan, and waits for its deployment if the flags ask for that.
+pub(super) async fn report(
+    client: &Client,
+    plan: Plan,
+    flags: &DeployFlags,
+) -> Result<(), Failure> {
+    show::print_with_old_keys(client, &plan, &plan_text(client, &plan, flags))?;
     if let Some(release) = &plan.release {
         note(&format!("this is {release}"));
     }
     finish(flags, progress::plan(client, plan)).await
+}
+
+/// Returns the lines of a plan. Harms that have already happened go to stderr.
+pub(super) fn plan_text(client: &Client, plan: &Plan, flags: &DeployFlags) -> String {
+    let effects = plan.effects.iter().map(|effect| format!("{effect}\n"));
+    let text = String::from_iter(plan.changes.iter().map(describe).chain(effects));
+    if flags.dry_run {
+        return text + &client.global.consent.preview(&plan.harms, flags.force);
+    }
+
+    client.global.consent.report(&plan.harms);
+    text
 }
 
 pub(super) async fn scale(
@@ -163,57 +185,28 @@ pub(super) async fn wait_for_apps(
     if flags.dry_run { Ok(()) } else { flags.wait.run(waiting).await }
 }
 
-/// Removes an app or a job, and names the volumes that its project keeps.
+/// Removes an app, a job or a project.
 pub(super) async fn remove(
     client: &Client,
     id: &PathId,
     flags: &DeployFlags,
 ) -> Result<(), Failure> {
-    let mounted = volumes::list(client, id).await?.into_iter().filter(|volume| volume.of_project);
-    let machines = client.machines().await;
-    let remarks = mounted.map(|volume| volumes::retention(&volume, machines));
-    remove_with(client, id, remarks.collect(), flags).await
-}
+    let consent = &client.global.consent;
+    if !flags.force && !flags.dry_run {
+        consent.ask_in_spite_of_flag();
+    }
 
-/// Removes an app or a job, and prints `remarks` after the effects.
-pub(super) async fn remove_with(
-    client: &Client,
-    id: &PathId,
-    remarks: Vec<String>,
-    flags: &DeployFlags,
-) -> Result<(), Failure> {
-    let status = match client.status(id).await {
-        Ok(status) => status,
-        Err(error) => {
-            return holds::discard(client, &holds::undefined(client, id, error).await?, flags)
-                .await;
+    let body =
+        Remove { delete_data: consent.delete_data, force: flags.force, dry_run: flags.dry_run };
+    match client.submit(&format!("{PREFIX}/remove{id}"), body).await {
+        Ok(plan) => report(client, plan, flags).await,
+        Err(mut error) => {
+            if let RequestError::Refused(StatusCode::NOT_FOUND, refusal) = &mut error {
+                refusal.unknown_app = Some(id.clone());
+            }
+            holds::discard(client, &holds::undefined(client, id, error).await?, flags).await
         }
-    };
-
-    if status.app.is_resident() && !flags.force {
-        return Err(Failure::new(format!(
-            "removing {id} would delete the data in its persistent volumes"
-        ))
-        .hint(format!("confirm with --force, or keep the data with `mezzo app scale {id} 0`")));
     }
-
-    let mut lines = vec![format!("{id}: remove")];
-    if status.deployment.is_some() {
-        lines.push(format!("the running deployment of {id} ends"));
-    }
-    if let Some(run) = status.last_run.as_ref().filter(|run| run.state == RunState::Active) {
-        let queue = list::queue(&status).map(|text| format!(", with {text}")).unwrap_or_default();
-        lines.push(format!("run {} of {id} is stopped{queue}", run.number));
-    }
-    let volumes = volumes::of_app(client, id).await?;
-    let deleted = volumes.iter().filter(|volume| volumes::ends_with_app(volume));
-    let machines = client.machines().await;
-    lines.extend(deleted.map(|volume| volumes::deletion(volume, machines)));
-    lines.extend(remarks);
-
-    // With `force=false`, a running deployment would prevent the removal.
-    let query = if flags.force { "?force=true" } else { "" };
-    start(client, Method::DELETE, &format!("/v2/apps{id}{query}"), &lines.join("\n"), flags).await
 }
 
 pub(super) async fn promote(
@@ -225,53 +218,6 @@ pub(super) async fn promote(
         client.call(Method::POST, &format!("{PREFIX}/promote{id}"), None).await?;
     show::print_with_old_keys(client, &deployment, &format!("{id}: continue the deployment\n"))?;
     flags.run(progress::deployment(client, &deployment.id)).await
-}
-
-/// The answer of `/v2` to a request that starts a deployment. A dry run has neither value.
-#[derive(Default, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub(super) struct Started {
-    #[serde(skip_serializing_if = "Option::is_none")]
-    version: Option<Timestamp>,
-    deployment_id: Option<String>,
-}
-
-impl Started {
-    /// Sends the request, unless this is a dry run.
-    pub(super) async fn request(
-        client: &Client,
-        method: Method,
-        path: &str,
-        flags: &DeployFlags,
-    ) -> Result<Started, RequestError> {
-        Ok(if flags.dry_run { Started::default() } else { client.call(method, path, None).await? })
-    }
-
-    /// Prints `action`, and waits for the deployment if the flags ask for that.
-    pub(super) async fn report(
-        self,
-        client: &Client,
-        action: &str,
-        flags: &DeployFlags,
-    ) -> Result<(), Failure> {
-        show::print_with_old_keys(client, &self, &format!("{action}\n"))?;
-        let waiting = async {
-            let Some(id) = &self.deployment_id else { return Ok(()) };
-            progress::deployment(client, id).await
-        };
-        finish(flags, waiting).await
-    }
-}
-
-/// Starts a deployment through `/v2`, and prints `action`.
-pub(super) async fn start(
-    client: &Client,
-    method: Method,
-    path: &str,
-    action: &str,
-    flags: &DeployFlags,
-) -> Result<(), Failure> {
-    Started::request(client, method, path, flags).await?.report(client, action, flags).await
 }
 
 /// Ends a dry run, or runs `waiting` if the flags ask for that.

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use hyper::{Method, StatusCode};
+use mezzo_access::SchedulerKind;
 use mezzo_apps_notifications::TargetId;
 use mezzo_apps_notifications::api::{
     DeliveryStatus, NETWORKS_PATH, NewTarget, Selection, TARGETS_PATH, TargetStatus,
@@ -16,6 +17,7 @@ use super::client::{Client, RequestError, SchedulerFlag};
 use super::domains::percent_encoded;
 use super::secret::input;
 use crate::arguments::Global;
+use crate::client::scheduler;
 use crate::output::failure::{Failure, note};
 use crate::output::quantity::age;
 use crate::output::{self, Row};
@@ -106,6 +108,19 @@ impl TargetFlags {
         let owner = if self.cluster { None } else { role };
         TargetId::new(owner, &self.name).map_err(|error| Failure::of(&error))
     }
+}
+
+/// Returns the targets whose URLs `user` has entered.
+pub(crate) async fn targets_added_by(
+    global: &Global,
+    user: &str,
+) -> Result<Vec<TargetId>, Failure> {
+    let frameworks = global.connect().await?.frameworks().await?;
+    let all: Vec<TargetStatus> =
+        scheduler::list(global, &frameworks, SchedulerKind::APPS, TARGETS_PATH).await?;
+
+    let own = all.iter().filter(|target| target.author.as_deref() == Some(user));
+    Ok(own.filter_map(|target| TargetId::new(target.role.as_deref(), &target.name).ok()).collect())
 }
 
 pub(crate) async fn notify(global: &Global, arguments: NotifyArguments) -> Result<(), Failure> {

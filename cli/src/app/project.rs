@@ -1,18 +1,16 @@
-//! `show`, `versions` and `rm` for a project, and the flags of a release.
+//! `show` and `versions` for a project, and the flags of a release.
 
 use std::collections::BTreeSet;
 
-use hyper::{Method, StatusCode};
 use mezzo_apps_model::PathId;
-use mezzo_apps_model::api::{AppStatus, VolumeState};
+use mezzo_apps_model::api::AppStatus;
 use mezzo_apps_model::backup::SetBackups;
 use mezzo_apps_model::project::{Project, Release};
 use serde::Serialize;
 
-use super::client::{Client, RequestError};
-use super::deploy::{self, DeployFlags, Started};
+use super::client::Client;
 use super::list::{self, or_dash, relative, word};
-use super::{backup_facts, show, volumes};
+use super::{backup_facts, show};
 use crate::output::failure::Failure;
 use crate::output::{self, Row, terminal};
 
@@ -132,114 +130,4 @@ impl Row for Release {
             output::truncated(subject.unwrap_or("-"), TEXT_CHARS_MAX),
         ]
     }
-}
-
-/// Removes a group with its apps, jobs and releases. Only `--force` deletes its volumes.
-pub(super) async fn remove(
-    client: &Client,
-    project: &Project,
-    flags: &DeployFlags,
-) -> Result<(), Failure> {
-    let id = &project.id;
-    let mut apps = client.members(project).await?;
-    let mut listed = volumes::list(client, id).await?;
-    listed.retain(|volume| {
-        let is_inner = project.inner.iter().any(|inner| volume.app.is_within(inner));
-        // The scheduler discards the volume of an import together with its job.
-        volume.of_project && volume.state != VolumeState::Incoming && !is_inner
-    });
-    // A subgroup without apps may have been a project whose removal has kept its volumes.
-    let (owned, of_subgroups): (Vec<_>, Vec<_>) = listed.into_iter().partition(|volume| {
-        volume.app == *id || apps.iter().any(|status| status.app.volume_project() == volume.app)
-    });
-
-    let keeps_volumes = !flags.force && !owned.is_empty();
-    let warn_of_force = |failure: Failure| {
-        if !keeps_volumes {
-            return failure;
-        }
-        failure.hint(
-            "--force also deletes the project's volumes; to keep them, remove each app by its name",
-        )
-    };
-    if !flags.force {
-        check_removal(project, &apps).map_err(warn_of_force)?;
-    }
-    let describe = if flags.force { volumes::deletion } else { volumes::retention };
-    let machines = client.machines().await;
-    let mut remarks = Vec::from_iter(owned.iter().map(|volume| describe(volume, machines)));
-    remarks.extend(of_subgroups.iter().map(|volume| volumes::retention(volume, machines)));
-
-    // Only volumes that no definition mounts can be deleted.
-    let delete_volumes = async {
-        if owned.is_empty() || keeps_volumes || flags.dry_run {
-            return Ok(());
-        }
-        volumes::delete(client, id, &owned).await.map_err(|error| {
-            Failure::from(error).hint(format!(
-                "the apps are removed; delete the volumes with `mezzo app volumes rm {id} VOLUME`"
-            ))
-        })
-    };
-
-    // The group stays for the projects inside it.
-    if !project.inner.is_empty() {
-        // The scheduler refuses to end the backups of a volume that another app still mounts.
-        apps.sort_by_key(|status| status.app.mezzo.backup.is_some());
-        for AppStatus { app, .. } in &apps {
-            deploy::remove_with(client, &app.id, Vec::new(), flags).await.map_err(warn_of_force)?;
-        }
-        delete_volumes.await?;
-        return show::print(
-            client,
-            &owned,
-            &String::from_iter(remarks.into_iter().map(|line| line + "\n")),
-        );
-    }
-
-    let mut lines = Vec::new();
-    for AppStatus { app, .. } in &apps {
-        lines.push(format!("{}: remove", app.id));
-        if app.is_resident() {
-            let volumes = volumes::of_app(client, &app.id).await?;
-            let deleted = volumes.iter().filter(|volume| volumes::ends_with_app(volume));
-            lines.extend(deleted.map(|volume| volumes::deletion(volume, machines)));
-        }
-    }
-    lines.extend(remarks);
-    lines.push(format!("{id}: remove, with the list of its releases"));
-
-    let path = format!("/v2/groups{id}?force={}&cancelDeployments=true", flags.force);
-    let started = match Started::request(client, Method::DELETE, &path, flags).await {
-        // An earlier removal has left only the volumes.
-        Err(RequestError::Refused(StatusCode::NOT_FOUND, _)) => Started::default(),
-        answer => answer.map_err(|error| warn_of_force(error.into()))?,
-    };
-    delete_volumes.await?;
-    started.report(client, &lines.join("\n"), flags).await
-}
-
-/// Refuses to delete data, or anything but one project.
-fn check_removal(
-    Project { id, releases, .. }: &Project,
-    apps: &[AppStatus],
-) -> Result<(), Failure> {
-    let refusal = |harm| {
-        Failure::new(format!("removing {id} would {harm}"))
-            .hint("confirm with --force, or list the effects with --force --dry-run")
-    };
-
-    for AppStatus { app, .. } in apps {
-        let harm = if app.is_resident() {
-            format!("delete the data in the persistent volumes of {}", app.id)
-        } else if app.id.parent().as_ref() != Some(id) {
-            format!("also remove the apps of its subgroups, such as {}", app.id)
-        } else if releases.is_empty() {
-            format!("remove apps that were not applied as a project, such as {}", app.id)
-        } else {
-            continue;
-        };
-        return Err(refusal(harm));
-    }
-    Ok(())
 }

@@ -30,15 +30,9 @@ pub(super) async fn run(client: &Client, arguments: ReplaceArguments) -> Result<
     let ReplaceArguments { instance: (app, index), flags } = arguments;
     let id = app.find(client).await?;
 
-    let request = Replace { index, dry_run: flags.dry_run || !flags.force };
-    let plan = client.submit(&format!("{PREFIX}/replace{id}"), request).await?;
-    show::print(client, &plan, &(plan.effects.join("\n") + "\n"))?;
-
-    if !flags.force && !flags.dry_run {
-        let message =
-            format!("nothing was changed, because {id} would lose the data of instance {index}");
-        return Err(Failure::new(message).hint("confirm with --force"));
-    }
+    let path = format!("{PREFIX}/replace{id}?force={}", flags.force);
+    let plan = client.submit(&path, Replace { index, dry_run: flags.dry_run }).await?;
+    show::print(client, &plan, &deploy::plan_text(client, &plan, &flags))?;
     deploy::finish(&flags, progress::instance(client, &id, index)).await
 }
 

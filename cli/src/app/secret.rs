@@ -15,6 +15,7 @@ mod uses;
 use std::collections::BTreeMap;
 
 use mezzo_apps_model::role_flag;
+use mezzo_harms::{Harm, HarmKind};
 use mezzo_types::{SecretName, UNRESERVED_ROLE, normalize_registry_host};
 use serde::Serialize;
 
@@ -92,7 +93,7 @@ enum SecretCommand {
         /// Secret such as db/password, or version such as db/password@3.
         #[arg(value_name = "NAME[@VERSION]")]
         name: SecretName,
-        /// Delete the secret even if apps use it. Their tasks keep running, but cannot be replaced.
+        /// Delete the secret even if apps or services use it. Their tasks keep running, but cannot be replaced.
         #[arg(long)]
         force: bool,
     },
@@ -186,12 +187,11 @@ async fn log_in(secrets: &RoleSecrets<'_>, host: &str, username: &str) -> Result
 }
 
 async fn reset_key(global: &Global, force: bool) -> Result<(), Failure> {
-    if !force {
-        return Err(Failure::new(
-            "resetting the key gives up the secrets of all roles, and the passwords of stateful services",
-        )
-        .hint("give the masters their former key if you still have it; otherwise confirm with --force"));
-    }
+    let message = "the secrets of all roles, and the passwords of stateful services, are given up";
+    let harm = Harm::new(HarmKind::DataLoss, "secrets", message)
+        .remedy("give the masters their former key if you still have it");
+    global.consent.obtain(&[harm.implied_by_force()], force).await?;
+
     global.connect().await?.reset_secrets_key().await?;
     note("the masters now use the leader's key; `mezzo secret ls` shows the secrets to set again");
     Ok(())

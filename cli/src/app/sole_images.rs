@@ -55,15 +55,6 @@ impl SoleImages {
         note(&format!("dry run: no other active agent has {} yet", names_of(&self.images)));
     }
 
-    /// Returns the names of the images that no other agent serves, not even a drained agent.
-    pub(crate) fn irreplaceable(mut self) -> Option<String> {
-        self.images.retain(|image| {
-            let mut others = image.holders.iter().filter(|holder| holder.agent_id != self.agent_id);
-            !others.any(|holder| holder.state.serves())
-        });
-        (!self.images.is_empty()).then(|| names_of(&self.images))
-    }
-
     /// Waits until another agent has each image. Fails as soon as no copy of an image is under way.
     pub(crate) async fn wait(&self) -> Result<(), Failure> {
         note(&format!("waiting until another agent has {}", names_of(&self.images)));

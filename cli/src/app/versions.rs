@@ -1,10 +1,9 @@
 //! `mezzo app versions` and `mezzo app rollback`.
 
-use hyper::StatusCode;
-use mezzo_apps_model::api::{PREFIX, Rollback};
+use mezzo_apps_model::api::{PREFIX, Rollback, Version};
 use mezzo_apps_model::project::Outcome;
 use mezzo_apps_model::{App, FieldChange, PathId, Timestamp};
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use super::Name;
 use super::client::{Client, RequestError};
@@ -54,16 +53,16 @@ pub(super) async fn list(client: &Client, id: &PathId, flags: &ValueFlags) -> Re
         holder => holder.unwrap_or_default().releases,
     };
 
-    let history = history(client, id).await?;
+    let versions: Vec<Version> = client.get(&format!("{PREFIX}/versions{id}")).await?;
+    let mut history: Vec<App> = Vec::new();
+    for Version { version, .. } in &versions {
+        history.push(client.get(&format!("/v2/apps{id}/versions/{version}?embed=mezzo")).await?);
+    }
 
     let mut rows = Vec::new();
-    for (index, app) in history.iter().enumerate() {
+    for (index, (app, Version { failed, .. })) in history.iter().zip(&versions).enumerate() {
         let changes = match history.get(index + 1) {
-            Some(old) => match changes_since(client, app, old.version, flags).await {
-                // A scheduler of Mezzo 0.2 cannot compare versions.
-                Err(RequestError::Refused(StatusCode::NOT_FOUND, _)) => None,
-                changes => Some(changes?),
-            },
+            Some(old) => Some(changes_since(client, app, old.version, flags).await?),
             None => None,
         };
         let release = releases.iter().find(|release| release.time == app.version);
@@ -73,7 +72,7 @@ pub(super) async fn list(client: &Client, id: &PathId, flags: &ValueFlags) -> Re
             changes,
             release: release.map(|release| release.number),
             author: release.and_then(|release| release.author.clone()),
-            outcome: release.map(|release| release.outcome),
+            outcome: release.map(|release| release.outcome).or(failed.then_some(Outcome::Failed)),
         });
     }
     output::print(client.global.output, &rows)
@@ -151,17 +150,4 @@ pub(super) async fn roll_back(
         &deploy,
     )
     .await
-}
-
-/// Returns the stored definitions, newest first.
-async fn history(client: &Client, id: &PathId) -> Result<Vec<App>, RequestError> {
-    #[derive(Deserialize)]
-    struct List {
-        versions: Vec<Timestamp>,
-    }
-    let mut history = Vec::new();
-    for version in client.get::<List>(&format!("/v2/apps{id}/versions")).await?.versions {
-        history.push(client.get(&format!("/v2/apps{id}/versions/{version}?embed=mezzo")).await?);
-    }
-    Ok(history)
 }

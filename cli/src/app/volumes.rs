@@ -85,7 +85,7 @@ pub(super) struct RemoveArguments {
     /// volumes of an app]
     #[arg(value_name = "VOLUME")]
     volumes: Vec<String>,
-    /// Confirm the deletion.
+    /// Confirm the deletion, like --delete-data.
     #[arg(long)]
     force: bool,
     /// List the volumes without deleting them.
@@ -116,22 +116,8 @@ pub(crate) async fn all_volumes(
     scheduler::list(global, frameworks, SchedulerKind::APPS, &format!("{PREFIX}/volumes/")).await
 }
 
-/// Returns whether another volume of `all` has taken the place of `volume`, or still has its data.
-pub(crate) fn is_superseded(volume: &Volume, all: &[Volume]) -> bool {
-    match volume.state {
-        VolumeState::Replaced | VolumeState::Incoming => true,
-        VolumeState::Used | VolumeState::Idle | VolumeState::Contested => false,
-        // A move leaves the volume of an instance in this state.
-        VolumeState::Kept => all.iter().any(|other| {
-            matches!(other.state, VolumeState::Used | VolumeState::Idle)
-                && (&other.app, &other.name, other.index)
-                    == (&volume.app, &volume.name, volume.index)
-        }),
-    }
-}
-
 /// Returns the persistent volumes of an app's instances.
-pub(super) async fn of_app(client: &Client, id: &PathId) -> Result<Vec<Volume>, RequestError> {
+async fn of_app(client: &Client, id: &PathId) -> Result<Vec<Volume>, RequestError> {
     let mut volumes = list(client, id).await?;
     volumes.retain(|volume| volume.app == *id && !volume.of_project);
     Ok(volumes)
@@ -204,7 +190,7 @@ impl TransferArguments {
             replaced.filter(|volume| former.iter().any(|old| old.id == volume.id))
         {
             note(&format!(
-                "the former data is kept until `mezzo app volumes rm {project} {short_id} --force`"
+                "the former data is kept until `mezzo app volumes rm {project} {short_id} --delete-data`"
             ));
         }
         if volumes.iter().all(|volume| volume.users.is_empty()) {
@@ -283,13 +269,13 @@ async fn remove(client: &Client, arguments: RemoveArguments) -> Result<(), Failu
 
     if dry_run {
         note("dry run: nothing was changed");
-    } else if !force {
-        return Err(Failure::new(format!("this would delete the data in volumes of {id}"))
-            .hint("confirm with --force, or list the volumes with --dry-run"));
     } else if first.of_project {
-        delete(client, &id, &volumes).await?;
+        let path = format!("{PREFIX}/project-volumes{id}?force={force}");
+        let ids = Vec::from_iter(volumes.iter().map(|volume| &volume.id));
+        client.call::<()>(Method::DELETE, &path, Some(json!(ids))).await?;
     } else {
-        volumes = client.call(Method::DELETE, &format!("{PREFIX}/volumes{id}"), None).await?;
+        let path = format!("{PREFIX}/volumes{id}?force={force}");
+        volumes = client.call(Method::DELETE, &path, None).await?;
     }
 
     let machines = client.machines().await;
@@ -332,7 +318,7 @@ fn select_all(
 /// Finds a volume by its name or its short id. Refuses to guess.
 fn select(volumes: &[Volume], project: &PathId, name: &str) -> Result<Volume, Failure> {
     let matches = volumes.iter().filter(|volume| {
-        volume.name == name || volume.short_id == name || volume_name(volume) == name
+        volume.name == name || volume.short_id == name || volume.shown_name() == name
     });
     match Vec::from_iter(matches)[..] {
         [only] => Ok(only.clone()),
@@ -343,26 +329,7 @@ fn select(volumes: &[Volume], project: &PathId, name: &str) -> Result<Volume, Fa
     }
 }
 
-/// Deletes volumes of the projects in a group, with their data.
-pub(super) async fn delete(
-    client: &Client,
-    group: &PathId,
-    volumes: &[Volume],
-) -> Result<(), RequestError> {
-    let ids = Vec::from_iter(volumes.iter().map(|volume| &volume.id));
-    client.call(Method::DELETE, &format!("{PREFIX}/project-volumes{group}"), Some(json!(ids))).await
-}
-
-/// Returns whether an instance has this persistent volume, which thus ends with its app.
-pub(super) fn ends_with_app(volume: &Volume) -> bool {
-    match volume.state {
-        VolumeState::Kept => false,
-        VolumeState::Contested => !volume.users.is_empty(),
-        _ => true,
-    }
-}
-
-pub(super) fn deletion(volume: &Volume, machines: &Machines) -> String {
+fn deletion(volume: &Volume, machines: &Machines) -> String {
     format!("{}: delete {}", volume.app, describe(volume, machines))
 }
 
@@ -374,23 +341,10 @@ pub(super) fn retention(volume: &Volume, machines: &Machines) -> String {
 fn describe(volume: &Volume, machines: &Machines) -> String {
     let Volume { name, size_mb, host, short_id, .. } = volume;
     let instance =
-        index_of(volume).map(|index| format!(" of instance {index}")).unwrap_or_default();
+        volume.replica().map(|index| format!(" of instance {index}")).unwrap_or_default();
     let detail =
         if volume.of_project { format!("ID {short_id}") } else { format!("{size_mb} MiB") };
     format!("the volume {name}{instance} on {} ({detail})", machines.at(host))
-}
-
-/// Returns `data`, or `data[1]` for the volume of a replica, as plans do.
-pub(crate) fn volume_name(volume: &Volume) -> String {
-    match index_of(volume) {
-        Some(index) => format!("{}[{index}]", volume.name),
-        None => volume.name.clone(),
-    }
-}
-
-/// A scheduler of Mezzo 0.2 does not send `per_replica`.
-fn index_of(volume: &Volume) -> Option<u32> {
-    (volume.per_replica || !volume.of_project).then_some(volume.index)
 }
 
 #[derive(Serialize)]
@@ -425,7 +379,7 @@ impl Row for VolumeRow<'_> {
         vec![
             volume.app.to_string(),
             volume.name.clone(),
-            or_dash(index_of(volume).map(|index| index.to_string())),
+            or_dash(volume.replica().map(|index| index.to_string())),
             or_dash((!volume.short_id.is_empty()).then(|| volume.short_id.clone())),
             or_dash(volume.used_mb.map(megabytes)),
             or_dash((!volume.grows).then(|| megabytes(volume.size_mb))),

@@ -69,11 +69,13 @@ fn group(mezzo: &Command, title: &str, names: &[&str]) -> Command {
 /// them. The daemons and `context set` keep the flags, because they are their settings.
 pub(super) fn list_connection_flags_once(mezzo: Command) -> Command {
     let hidden = Vec::from_iter(hidden_connection_flags());
-    let visible = || hidden.iter().map(|flag| flag.clone().hide(false));
+    let (confirmations, settings): (Vec<&Arg>, Vec<&Arg>) =
+        hidden.iter().partition(|flag| flag.get_help_heading() == Some("Confirmations"));
+    let visible = || settings.iter().map(|&flag| flag.clone().hide(false));
 
     let mezzo = mezzo.mut_subcommands(|command| {
         if DAEMONS.contains(&command.get_name()) {
-            return command;
+            return command.args(confirmations.iter().copied().cloned());
         }
         // The subcommands inherit the hidden copies.
         let inherited = hidden.iter().filter(|flag| own_copy(&command, flag.get_id()).is_none());

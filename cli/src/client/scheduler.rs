@@ -8,7 +8,7 @@ pub(crate) use mezzo_sdk::scheduler_candidates as candidates;
 use mezzo_sdk::v1::master::response::GetFrameworks;
 use serde::de::DeserializeOwned;
 
-pub(crate) use self::client::{Client, RequestError};
+pub(crate) use self::client::{Client, Refusal, RequestError};
 use crate::arguments::Global;
 use crate::output::failure::Failure;
 use crate::output::findings::in_time;

@@ -3,7 +3,6 @@
 mod agents;
 mod evacuation;
 mod maintenance;
-mod pinned;
 mod quotas;
 mod weights;
 

@@ -3,11 +3,13 @@
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use mezzo_apps_model::{PathId, Timestamp};
 use mezzo_authorization::{Grant, GrantError, PermissionSet};
-use mezzo_enrollment::{Client, EnrollmentError, Purpose, User};
+use mezzo_enrollment::{Client, Purpose, User};
+use mezzo_harms::{Harm, HarmKind, name_list};
 use serde::Serialize;
 
 use super::tokens::{self, Expiry};
 use super::{client, now};
+use crate::app::targets_added_by;
 use crate::arguments::Global;
 use crate::output::failure::{Failure, note, warn};
 use crate::output::quantity::age;
@@ -173,9 +175,22 @@ pub(crate) async fn users(global: &Global, command: UsersCommand) -> Result<(), 
             output::print(global.output, &rows)
         }
         UsersCommand::Rm { name, force } => {
-            check_ci_logins(&client, &name, force).await?;
+            while global.consent.obtain(&ci_harms(&client, &name).await?, force).await? {}
+            let targets = targets_added_by(global, &name).await;
             client.remove_user(&name).await?;
+
             note(&format!("user {name} is removed and locked out"));
+            match targets.map(name_list) {
+                Ok(None) => {}
+                Ok(Some(names)) => warn(&format!(
+                    "{name} knows the URLs of {names}; to replace a URL, run \
+                     `mezzo notify add NAME --force`"
+                )),
+                Err(failure) => warn(&format!(
+                    "could not list the targets of notifications that {name} has added: {}",
+                    failure.without_hint()
+                )),
+            }
             Ok(())
         }
         UsersCommand::Admit => {
@@ -186,29 +201,15 @@ pub(crate) async fn users(global: &Global, command: UsersCommand) -> Result<(), 
     }
 }
 
-/// Refuses to break the pipelines and programs that use the CI logins of `user`, unless `force` is
-/// set.
-async fn check_ci_logins(client: &Client, user: &str, force: bool) -> Result<(), Failure> {
-    let logins = match client.logins().await {
-        // Masters of 0.2 have no CI logins, and refuse this call.
-        Err(error @ EnrollmentError::Refused { .. }) if !error.is_temporary() => Vec::new(),
-        logins => logins?,
-    };
-    let owned = logins.into_iter().filter(|login| login.owner == user);
-    let names = Vec::from_iter(owned.filter_map(|login| login.name)).join(", ");
-    if names.is_empty() {
-        return Ok(());
-    }
-
-    if !force {
-        let message =
-            format!("{user} was not removed, because that also revokes CI logins: {names}");
-        return Err(Failure::new(message).hint(
-            "replace them with `mezzo logins create`, or pass --force to lock the user out now",
-        ));
-    }
-    warn(&format!("also revoking the CI logins of {user}: {names}"));
-    Ok(())
+/// Names the CI logins that end with `user`.
+async fn ci_harms(client: &Client, user: &str) -> Result<Vec<Harm>, Failure> {
+    let owned = client.logins().await?.into_iter().filter(|login| login.owner == user);
+    let harm = name_list(owned.filter_map(|login| login.name)).map(|names| {
+        Harm::new(HarmKind::LostProtection, user, format!("the CI logins of {user} end: {names}"))
+            .remedy("first replace them with `mezzo logins create`")
+            .implied_by_force()
+    });
+    Ok(Vec::from_iter(harm))
 }
 
 async fn put(client: &Client, name: &str, flags: GrantFlags) -> Result<(), Failure> {

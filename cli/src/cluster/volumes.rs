@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use mezzo_access::SchedulerKind;
 use mezzo_apps_model::PathId;
 use mezzo_apps_model::api::Volume;
+use mezzo_harms::{Action, Harm, HarmKind};
 use mezzo_sdk::Agent;
 use mezzo_sdk::v1::agent::StoredVolume;
 use mezzo_sdk::v1::master::response::GetFrameworks;
@@ -12,10 +13,11 @@ use mezzo_sdk::v1::{AgentId, AgentInfo, Resource};
 use mezzo_toolkit::owner_of;
 use serde::{Serialize, Serializer};
 
-use crate::app::{all_volumes, volume_name};
+use crate::app::all_volumes;
 use crate::arguments::Global;
 use crate::client::agent_calls::Agents;
 use crate::client::find;
+use crate::client::impact::Schedulers;
 use crate::client::scheduler::candidates;
 use crate::output::failure::{Failure, note, warn};
 use crate::output::{self, Row};
@@ -53,7 +55,7 @@ enum VolumesCommand {
 struct RemoveArguments {
     /// Name of the volume as `ls` shows it, or its persistence id.
     volume: String,
-    /// Confirm the deletion.
+    /// Confirm the deletion, like --delete-data.
     #[arg(long)]
     force: bool,
     /// Accept a volume of an app, project or service whose scheduler is gone for good.
@@ -96,7 +98,7 @@ pub(crate) async fn volumes(global: &Global, arguments: VolumesArguments) -> Res
                 .map_err(|failure| failure.hint("name the volume's agent with --agent"))?;
 
             let volume = only_volume(&rows, &arguments.volume)?;
-            arguments.check(volume, lookup.as_ref().err())?;
+            arguments.confirm(global, volume).await?;
             remove(global, volume).await
         }
     }
@@ -162,49 +164,32 @@ impl<'a> Owners<'a> {
     /// Returns the name that the owner has given the volume, or else its stored name.
     fn name_of(&self, volume: &StoredVolume) -> String {
         let listed = self.listed.get(volume.name.as_str());
-        listed.map_or_else(|| volume.name.clone(), |listed| volume_name(listed))
+        listed.map_or_else(|| volume.name.clone(), |listed| listed.shown_name())
     }
 }
 
 impl RemoveArguments {
-    /// Fails unless the volume may be deleted. `lookup` is the app scheduler's failure, if any.
-    fn check(&self, volume: &VolumeRow, lookup: Option<&Failure>) -> Result<(), Failure> {
+    /// Fails unless the volume has no owner that answers, and the user accepts its deletion.
+    async fn confirm(&self, global: &Global, volume: &VolumeRow) -> Result<(), Failure> {
         let VolumeRow { shown_name: name, machine, .. } = volume;
-        match &volume.owner {
-            Some(Owner::Project(project)) => {
-                return Err(Failure::new(format!("{name} belongs to the project {project}"))
-                    .hint(format!("delete it with `mezzo app volumes rm {project} NAME`")));
-            }
-            Some(Owner::App(app)) => {
-                return Err(Failure::new(format!("{name} belongs to the app {app}")).hint(format!(
-                    "`mezzo app volumes rm {app}` deletes its kept volumes, and `mezzo app rm {app}` the others"
-                )));
-            }
-            Some(Owner::Service) if !self.orphan => {
-                return Err(Failure::new(format!("{name} belongs to a service")).hint(
-                    "use `mezzo service node replace` or `mezzo service delete`; if the volume's \
-                     scheduler is gone for good, add --orphan",
-                ));
-            }
-            Some(Owner::Unknown) if !self.orphan => {
-                let cause = lookup.map_or_else(
-                    || "no app scheduler lists it for you".to_owned(),
-                    Failure::without_hint,
-                );
-                let message = format!("{name} may belong to an app, project or service: {cause}");
-                return Err(Failure::new(message).hint(
-                    "use `mezzo app volumes rm` or `mezzo service delete`; if the volume's \
-                     scheduler is gone for good, add --orphan",
-                ));
-            }
-            Some(Owner::Service | Owner::Unknown) | None => {}
+        let mut harms = Vec::new();
+
+        if volume.owner.is_some() {
+            let master = global.connect().await?;
+            let action = Action::RemoveVolume { id: volume.name.clone() };
+            harms = Schedulers::new(global, &master).impact(&action).await?.harms;
+
+            let message = format!("{name} may belong to an app, project or service");
+            harms.push(Harm::new(HarmKind::Unchecked, name, message).remedy(
+                "use `mezzo app volumes rm` or `mezzo service delete`, unless the volume's \
+                 scheduler is gone for good",
+            ));
+            harms.retain(|_| !self.orphan);
         }
 
-        if !self.force {
-            return Err(Failure::new(format!("this would delete the data in {name} on {machine}"))
-                .hint("confirm with --force"));
-        }
-        Ok(())
+        let message = format!("the volume {name} on {machine} is deleted");
+        harms.push(Harm::new(HarmKind::DataLoss, name, message).implied_by_force());
+        global.consent.obtain(&harms, self.force).await.map(drop)
     }
 }
 
@@ -346,30 +331,22 @@ mod tests {
         VolumeRow::new(volume, &AgentInfo::default(), "worker", &owners)
     }
 
-    fn may_remove(volume: &VolumeRow, orphan: bool) -> bool {
-        let arguments = RemoveArguments { volume: volume.name.clone(), force: true, orphan };
-        arguments.check(volume, None).is_ok()
-    }
-
     #[test]
-    fn unlisted_volume_of_a_scheduler_is_removed_only_as_an_orphan() {
+    fn unlisted_volume_of_a_scheduler_is_not_shown_as_unused() {
         for (framework, state) in [("apps", "owner unknown"), ("services", "belongs to a service")]
         {
             let volume = row(framework, &[]);
 
             assert_eq!(volume.cells().pop().unwrap(), state);
-            assert!(!may_remove(&volume, false));
-            assert!(may_remove(&volume, true));
         }
     }
 
     #[test]
-    fn keeps_the_volume_of_a_stopped_instance() {
+    fn names_the_owner_of_a_stopped_instances_volume() {
         let app = "/shop/db".parse().unwrap();
         let volume = row("apps", &[Volume { id: "db#data".to_owned(), app, ..Volume::default() }]);
 
         assert_eq!(volume.cells().pop().unwrap(), "belongs to /shop/db");
         assert_eq!(serde_json::to_value(&volume).unwrap()["owner"], "/shop/db");
-        assert!(!may_remove(&volume, true));
     }
 }

@@ -105,6 +105,7 @@ impl Change {
                 for effect in &status.effects {
                     print_text(&format!("{effect}\n"))?;
                 }
+                print_text(&client.global.consent.preview(&status.harms, false))?;
                 print_text(&show::steps(&status))?;
                 note("the request is valid; nothing was changed");
             }
@@ -182,7 +183,7 @@ fn remedy(service: &str, plan: &str) -> String {
     match plan {
         BACKUP_PLAN => retry,
         "deploy" => format!(
-            "{retry}; to change a fixed parameter, run `mezzo service delete {service} --data`, \
+            "{retry}; to change a fixed parameter, run `mezzo service delete {service} --delete-data`, \
              and create the service again"
         ),
         _ => format!("{retry}, or undo an update with `mezzo service rollback {service}`"),

@@ -1,20 +1,33 @@
 //! `mezzo service delete`.
 
 use hyper::{Method, StatusCode};
+use mezzo_harms::Action;
+use mezzo_services_core::api::ServiceState;
 use serde_json::json;
 
 use super::change::Change;
 use super::flags::{Delete, Mode, Name, Target};
+use super::show;
 use crate::app::service_references;
+use crate::client::impact::Schedulers;
 use crate::client::scheduler::{Client, RequestError};
 use crate::output::failure::{Failure, note};
 use crate::output::{Format, print_text};
 
-pub(super) async fn delete(client: &Client, flags: Delete) -> Result<(), Failure> {
+pub(super) async fn delete(client: &Client, mut flags: Delete) -> Result<(), Failure> {
+    flags.data |= client.global.consent.delete_data;
+    if !flags.force {
+        client.global.consent.ask_in_spite_of_flag();
+    }
+
     let dry_run = flags.mode.dry_run;
     let has_several = flags.services.len() > 1;
     let order =
         if has_several { checked_order(client, &flags).await? } else { flags.services.clone() };
+
+    for service in &order {
+        confirm_effects_on_apps(client, service, dry_run).await?;
+    }
 
     for (index, service) in order.iter().enumerate() {
         if has_several && dry_run && client.global.output == Format::Table {
@@ -29,7 +42,34 @@ pub(super) async fn delete(client: &Client, flags: Delete) -> Result<(), Failure
         if outcome.is_err() && !later.is_empty() {
             note(&format!("skipped {}", later.join(", ")));
         }
-        service_references::warn_of_deletion(&client.global, &outcome?).await;
+        outcome?;
+    }
+    Ok(())
+}
+
+async fn confirm_effects_on_apps(
+    client: &Client,
+    name: &str,
+    dry_run: bool,
+) -> Result<(), Failure> {
+    let status = match show::fetch(client, name).await {
+        Ok(status) if status.state != ServiceState::Deleted => status,
+        Err(error) if error.is_temporary() => return Err(error.into()),
+        // The deletion gives its own refusal, and also reaches a service without a readable record.
+        _ => return Ok(()),
+    };
+
+    let role = service_references::role_of_apps(&status).to_owned();
+    let action = Action::RemoveService { name: name.to_owned(), role };
+    let master = client.global.connect().await?;
+    let schedulers = Schedulers::new(&client.global, &master);
+    if !dry_run {
+        return schedulers.confirm(&action, false).await;
+    }
+
+    let harms = schedulers.impact(&action).await?.harms;
+    for line in client.global.consent.preview(&harms, false).lines() {
+        note(line);
     }
     Ok(())
 }

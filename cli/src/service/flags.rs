@@ -46,7 +46,7 @@ pub(super) enum ServiceCommand {
     Adopt {
         #[command(flatten)]
         target: Target,
-        /// Give empty volumes to the nodes whose data is not found. The service loses that data.
+        /// Give empty volumes to the nodes whose data is not found. Needs --delete-data.
         #[arg(long)]
         force: bool,
     },
@@ -148,7 +148,7 @@ pub(super) struct Delete {
     pub(super) services: Vec<String>,
     #[command(flatten)]
     pub(super) mode: Mode,
-    /// Also delete the volumes with all data. This cannot be undone.
+    /// Also delete the volumes with all data, like --delete-data. This cannot be undone.
     #[arg(long)]
     pub(super) data: bool,
     /// Delete a held service. With --data, also forget a service whose deletion waits for an agent,
@@ -265,7 +265,7 @@ pub(super) struct Nodes {
 pub(super) struct Stop {
     #[command(flatten)]
     pub(super) nodes: Nodes,
-    /// Skip the gates. This can lose data.
+    /// Skip the gates. To replace a node that has data this way, also pass --delete-data.
     #[arg(long)]
     pub(super) force: bool,
 }

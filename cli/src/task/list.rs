@@ -15,6 +15,7 @@ use mezzo_sdk::{is_terminal, v1};
 
 use crate::arguments::Global;
 use crate::client::find;
+use crate::client::impact::Schedulers;
 use crate::output::failure::{Failure, note, warn};
 use crate::output::machines::Machines;
 use crate::output::{self, Format};
@@ -192,6 +193,9 @@ pub(crate) async fn frameworks(
     let master = global.connect().await?;
     if let Some(FrameworksCommand::Remove { framework }) = &arguments.order {
         let value = find::framework_id(&master, framework).await?;
+        let action = mezzo_harms::Action::RemoveFramework { framework_id: value.clone() };
+        Schedulers::new(global, &master).confirm(&action, false).await?;
+
         master.teardown(v1::FrameworkId { value: value.clone() }).await?;
         note(&format!("framework {value} is removed; its tasks are being killed"));
         return Ok(());

@@ -20,6 +20,7 @@ mod explain;
 mod groups;
 mod holds;
 mod images;
+mod impact;
 mod info;
 mod journal;
 mod masters_backup;
@@ -29,6 +30,7 @@ mod notifications;
 mod permissions;
 mod pods;
 mod projects;
+mod removals;
 mod response;
 mod routes;
 mod secrets;
@@ -146,6 +148,7 @@ async fn answer(
         }
         Handler::ImagesOnlyOn => built_images::only_on(leader, call).await,
         Handler::UnkeptVolumes => unkept_volumes::audit(node, leader, call).await,
+        Handler::Impact => impact::forecast(node, leader, call, &head.headers, body).await,
         Handler::Report => routes::report(node, leader, call, &head.headers, body).await,
         Handler::Network => network::status(leader, call).await,
         Handler::Journal => journal::list(leader, call).await,
@@ -225,6 +228,10 @@ async fn write(
                 lookups += 1;
                 call = returned;
                 call.certificates = certificates::load(&leader.master, ids).await?;
+            }
+            (Err(ApiError::DeclarationsNeeded(query)), returned) => {
+                call = returned;
+                call.declared_images = Some(query.run(node, &leader.master).await);
             }
             (Err(ApiError::ListingNeeded), returned) => {
                 call = returned;

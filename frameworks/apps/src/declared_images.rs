@@ -22,6 +22,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 type Key = (String, String);
 
 /// An app whose image is to be inspected.
+#[derive(Debug)]
 pub(crate) struct Subject {
     pub app: Arc<App>,
     /// An agent that runs the app, and therefore needs no registry.

@@ -23,8 +23,8 @@ pub fn findings(audit: &VolumeAudit) -> Vec<Finding> {
         let apps = others.iter().map(|it| format!("{} ({})", it.app, it.paths.join(", ")));
         findings.push(CHECK.warning(
             format!("so do {}", Vec::from_iter(apps).join(", ")),
-            "save the files, and run `mezzo app update APP --keep-volumes`; if the files may be \
-             lost, pass --temporary PATH instead",
+            "save the files, and run `mezzo app update APP --keep-volumes --delete-data`; if the \
+             files may be lost, pass --temporary PATH instead",
         ));
     }
     if !audit.unknown.is_empty() {
@@ -38,10 +38,13 @@ pub fn findings(audit: &VolumeAudit) -> Vec<Finding> {
 fn remedy(UnkeptVolumes { app, paths, can_keep, is_compose_service }: &UnkeptVolumes) -> String {
     let path = paths.first().map_or("PATH", String::as_str);
     let (repair, silence) = if *is_compose_service {
-        ("mezzo app apply".to_owned(), format!("list {path} in the service's x-mezzo.temporary"))
+        (
+            "mezzo app apply --delete-data".to_owned(),
+            format!("list {path} in the service's x-mezzo.temporary"),
+        )
     } else {
         (
-            format!("mezzo app update {app} --keep-volumes"),
+            format!("mezzo app update {app} --keep-volumes --delete-data"),
             format!("run `mezzo app update {app} --temporary {path}`"),
         )
     };
@@ -77,7 +80,9 @@ mod tests {
         let findings = findings(&VolumeAudit { unkept: unkept.collect(), unknown: Vec::new() });
 
         let remedy = |index: usize| findings[index].remedy.clone().unwrap();
-        assert!(remedy(0).contains("`mezzo app update /shop/db0 --keep-volumes --wait`"));
+        assert!(
+            remedy(0).contains("`mezzo app update /shop/db0 --keep-volumes --delete-data --wait`")
+        );
         assert!(!remedy(1).contains("--keep-volumes") && remedy(1).contains("--temporary /data"));
         assert_eq!(findings[3].message, "so do /shop/db3 (/data), /shop/db4 (/data)");
     }

@@ -2,6 +2,7 @@
 
 mod error;
 mod explain;
+mod impact;
 mod journal;
 mod reads;
 mod secrets;
@@ -50,6 +51,10 @@ impl Api for Daemon {
                 .read(move |state| reads::answer(state, &caller, &uri))
                 .await
                 .into_response();
+        }
+
+        if request.method() == Method::POST && segments(&uri) == ["v1", "impact"] {
+            return impact::answer(self, leader, caller, request).await.into_response();
         }
 
         let audit = AuditGuard::new(&caller, format!("{} {uri}", request.method()));

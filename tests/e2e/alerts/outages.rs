@@ -51,7 +51,7 @@ fn drained_database_gives_one_message_and_one_end() -> Result<()> {
     team.create_database("exec sleep 3600")?;
 
     let agent = team.agent.ip().to_string();
-    team.cluster.first.run(&["drain", &agent, "--graceful"])?;
+    team.cluster.first.run(&["drain", &agent, "--allow-downtime"])?;
     team.chat.wait_for(&["PROBLEM /shop/db", &agent, "drain", "Run `mezzo app"])?;
 
     team.cluster.first.run(&["reactivate", &agent])?;

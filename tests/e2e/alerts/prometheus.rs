@@ -85,7 +85,7 @@ fn discovers_all_daemons_and_reports_a_drained_database() -> Result<()> {
         prometheus.check_dashboard()?;
         prometheus.wait_for(r#"absent(ALERTS{alertname=~"MezzoAppDown|MezzoRouteErrors"})"#)?;
 
-        admin.run(&["drain", &db_agent.ip().to_string(), "--graceful"])?;
+        admin.run(&["drain", &db_agent.ip().to_string(), "--allow-downtime"])?;
         let names = ["MezzoAppDown", "MezzoJobFailed", "MezzoRouteErrors", "MezzoVolumeFull"];
         let summaries = [
             "/shop/db has no ready instance. Run: mezzo app explain /shop/db",

@@ -110,7 +110,7 @@ async fn drain_continues_after_master_restart() {
     let error = stderr_of_failure(&cluster, &["drain", "nobody"]);
     assert!(error.contains("agent \"nobody\" was not found"), "{error}");
 
-    mezzo(&cluster, &["drain", &id, "--max-grace", "2s"]);
+    mezzo(&cluster, &["drain", &id, "--now", "--max-grace", "2s"]);
     let agent_address = cluster.agent_address().to_owned();
     let body = json!({ "type": "GET_AGENT" }).to_string();
     let is_draining = || post_to(&agent_address, "/api/v1", &body).contains("\"drain_config\"");
@@ -136,7 +136,7 @@ async fn drain_continues_after_master_restart() {
 
     mezzo(&cluster, &["deactivate", &id]);
     assert_eq!(agent_id_and_state(&cluster).1, "deactivated");
-    mezzo(&cluster, &["drain", &id, "--mark-gone"]);
+    mezzo(&cluster, &["drain", &id, "--now", "--mark-gone"]);
     // Keep handling events, so that the last task's terminal update is acknowledged.
     probe.until_seen("the agent to be gone", || agent_id_and_state(&cluster).1 == "gone").await;
     let exit_status = cluster.wait_for_agent_exit().expect("the agent should exit");

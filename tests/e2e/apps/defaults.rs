@@ -8,7 +8,7 @@ use tempfile::TempDir;
 
 use super::dev::{Dev, mezzo};
 use super::wait;
-use crate::images::succeeded;
+use crate::images::{assert_failed, succeeded};
 
 /// The definition that the web form sends. A test in `web/src/editor` fills in the form.
 const FORM: &str = include_str!("../../../web/src/editor/newApp.json");
@@ -162,6 +162,11 @@ fn status_names_unkept_volumes_and_its_commands_keep_the_files() {
         let written = laptop.try_run("mezzo exec db -- sh -c 'echo 4711 >/data/orders'");
         written.status.success().then_some(())
     });
+
+    let update = laptop.try_run("mezzo app update db -e A=1 --force");
+    assert_failed(&update, "/db loses the files in /data");
+    assert_failed(&laptop.try_run("mezzo drain 127.0.0.1"), "/db loses the files in /data");
+    assert!(laptop.run("mezzo app rm db --dry-run").contains("warning: /db loses the files"));
 
     let findings = laptop.findings();
     let [(cache, silence), (db, repair)] = &findings[..] else { panic!("{findings:?}") };

@@ -139,7 +139,7 @@ fn app_moves_to_another_agent_and_finds_its_data() {
     fixture.cluster.start_agent().expect("the agent should restart");
     let _second_agent = fixture.add_agent(&[&second.agent_flag()]);
     let tasks = fixture.get("/v2/apps/shop/db/tasks");
-    fixture.mezzo(&["drain", "--graceful", text(&tasks["tasks"][0]["slaveId"])]);
+    fixture.mezzo(&["drain", text(&tasks["tasks"][0]["slaveId"])]);
     wait_for_content(&log, "start stop start");
     assert!(!first.is_mounted() && second.is_mounted());
 

@@ -189,7 +189,7 @@ fn apps_return_after_teardown_of_framework() {
     let fixture = Fixture::start();
     fixture.deploy(&sleeper("/web", 1));
     let former = fixture.task_ids("/web");
-    fixture.mezzo(&["frameworks", "remove", "marathon"]);
+    fixture.mezzo(&["frameworks", "remove", "marathon", "--allow-downtime"]);
     wait("a new instance", || {
         let reply =
             fixture.marathon.request("GET", "/v2/tasks?status=running", &Value::Null).ok()?.json();

@@ -20,13 +20,17 @@ fn agent_can_be_given_up_once_a_drain_has_moved_its_volume() -> Result<()> {
 
     let operator = &cluster.first;
     let host = operator.ip().to_string();
-    for command in [&["cluster", "rm"][..], &["mark-agent-gone"], &["drain", "--mark-gone"]] {
+    for command in [
+        &["cluster", "rm"][..],
+        &["mark-agent-gone", "--force"],
+        &["drain", "--mark-gone", "--allow-downtime"],
+    ] {
         let refusal = operator.error_of(&[command, &[&host]].concat())?;
-        ensure!(refusal.contains("the volumes 'data' of /wiki"), "{command:?}: {refusal}");
+        ensure!(refusal.contains("the volume data of /wiki"), "{command:?}: {refusal}");
     }
 
     let found = operator.script(&format!(
-        "mezzo drain {host} --graceful --move-volumes >&2
+        "mezzo drain {host} --move-volumes >&2
         {notes} 'cat /data/note; stat -c %u /data/note'"
     ));
     let found = found.with_context(|| operator.diagnosis([operator, &target]))?;

@@ -61,10 +61,12 @@ fn failed_job_reaches_its_own_role_and_urls_stay_secret() -> Result<()> {
     let status = String::from_utf8(ann.mezzo(&["status"])?.stdout)?;
     assert_contains(&status, "chat: messages keep failing");
 
-    admin.run(&["users", "rm", "ann"])?;
-    eventually("the target to stop with its author", || {
-        admin.run(&["notify", "ls"]).ok().filter(|list| list.contains("has lost the permission"))
-    })?;
+    // The target belongs to the role.
+    assert_contains(&admin.script("mezzo users rm ann 2>&1")?, "ann knows the URLs of");
+    chat.set_reaction(Reaction::Accept);
+    notify(admin, &allow, &chat)?;
+    admin.script("mezzo job create /shop/late --role shop --retries 0 -- false")?;
+    chat.wait_for(&["PROBLEM /shop/late"])?;
 
     assert_contains(&admin.log(), "POST /mezzo/v1/notifications/chat?role=shop");
     assert!(!admin.log().contains(Webhook::SECRET));

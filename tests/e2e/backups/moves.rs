@@ -40,7 +40,7 @@ fn set_leaves_a_drained_agent_without_a_storage() -> Result<()> {
     Fixture::with(2, |fixture| {
         let ledgers = fixture.deploy(ALL_LEDGERS)?;
         let host = ledgers.host().to_string();
-        fixture.operator().run(&["drain", &host])?;
+        fixture.operator().run(&["drain", &host, "--now", "--allow-downtime"])?;
         wait_for_state(fixture, ledgers.host(), "drained")?;
 
         fixture.operator().run(&["drain", &host, "--graceful", "--move-volumes"])?;

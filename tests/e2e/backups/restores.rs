@@ -126,7 +126,7 @@ fn restore_waits_until_the_lost_agent_is_marked_as_gone() -> Result<()> {
         ensure!(ledgers.successors(&fixture.agents)? == ledgers);
 
         fixture.agents[index].power_off()?;
-        fixture.operator().run(&["mark-agent-gone", &host])?;
+        fixture.operator().run(&["mark-agent-gone", &host, "--delete-data"])?;
         retry("the remedy", || {
             let explanation = fixture.run("app explain books/ring")?;
             ensure!(explanation.contains("mezzo app restore"), "{explanation}");

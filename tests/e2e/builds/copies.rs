@@ -49,7 +49,8 @@ fn lost_image_is_reported_and_built_again() -> Result<()> {
 
         lose_files(fixture)?;
         lose_machine(fixture)?;
-        check_failure(fixture.operator(), "drain agent1", "the only copies").map(drop)
+        check_failure(fixture.operator(), "drain agent1 --now --allow-downtime", "the only copies")
+            .map(drop)
     })
 }
 
@@ -72,7 +73,7 @@ fn lose_files(fixture: &mut Fixture) -> Result<()> {
 
 fn lose_machine(fixture: &mut Fixture) -> Result<()> {
     fixture.agents[0].power_off()?;
-    fixture.operator().run(&["mark-agent-gone", "agent0", "--force"])?;
+    fixture.operator().run(&["mark-agent-gone", "agent0", "--force", "--delete-data"])?;
     fixture.add_agent()?;
 
     wait_for_report_of_loss(fixture)?;

@@ -104,7 +104,7 @@ fn drains_and_reactivates_agent_with_detached_tasks() {
     mezzo(&cluster, &["run", "--detach", "--name=web", "--", "sleep", "1000"]);
 
     // An agent can also be selected by hostname.
-    mezzo(&cluster, &["drain", "127.0.0.1"]);
+    mezzo(&cluster, &["drain", "127.0.0.1", "--now"]);
     wait_for_output(&mut cluster, &["agents"], "drained");
 
     mezzo(&cluster, &["reactivate", "127.0.0.1"]);
@@ -160,7 +160,7 @@ fn ps_lists_ended_tasks_in_order_with_their_cause() {
     let run = "run --name=b --health-cmd=false --health-delay=0 --health-start-period=0 \
                --health-retries=1 -- sleep 1000";
     stderr_of_failure(&cluster, &Vec::from_iter(run.split(' ')));
-    mezzo(&cluster, &["drain", "127.0.0.1"]);
+    mezzo(&cluster, &["drain", "127.0.0.1", "--now"]);
     wait_for_output(&mut cluster, &["explain", "task", "a"], "killed");
 
     let listed = mezzo(&cluster, &["ps", "-a", "--wide"]);

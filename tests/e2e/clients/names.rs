@@ -83,7 +83,7 @@ fn commands_accept_the_printed_names() -> Result<()> {
     await_completion(&ann, "context use c", contexts[0]["name"].as_str().context("no name")?)?;
 
     agent.power_off()?;
-    run(admin, "mark-agent-gone a1 --force")?;
+    run(admin, "mark-agent-gone a1 --force --delete-data")?;
     run(admin, "cluster rm a1")?;
     assert_eq!(admin.rows(&["cluster", "ls"])?.len(), 1);
     Ok(())

@@ -57,7 +57,7 @@ fn service_that_is_added_later_brings_only_the_files_that_the_volume_never_had()
         let nocopy = format!("--image {image} --mount conf:/data:nocopy");
         create("cron", &nocopy, "echo mine >/data/server.conf")?;
         let server = format!("--image {image} --mount conf:/etc/server");
-        create("web", &server, "rm /etc/server/types")?;
+        create("web", &format!("{server} --allow-second-writer"), "rm /etc/server/types")?;
         create("reader", &format!("{server}:ro"), "true")?;
 
         let script = "cd /etc/server; ls; cat server.conf";

@@ -40,7 +40,7 @@ async fn limit_follows_the_size_and_allows_cleaning_up() -> Result<()> {
         json!(["persistent", ROLE, 2 << 20])
     );
     let refusal = fixture.mezzo(&["volumes", "rm", "v1"]).expect_err("nothing is confirmed");
-    assert!(refusal.to_string().contains("confirm with --force"), "{refusal}");
+    assert!(refusal.to_string().contains("add --delete-data"), "{refusal}");
     fixture.mezzo(&["volumes", "rm", "v1", "--force"])?;
     let path = fixture.cluster.agent_work_dir().join("extra/volumes/roles/db/v1");
     fixture.probe.until_seen("the volume to be removed", || !path.exists()).await;
@@ -88,7 +88,7 @@ async fn named_volume_keeps_its_agent_in_the_cluster() -> Result<()> {
         let output = fixture.cluster.mezzo(&["mark-agent-gone", "127.0.0.1"])?;
         let refusal = String::from_utf8_lossy(&output.stderr);
         assert!(!output.status.success(), "{refusal}");
-        assert!(refusal.contains("only copies of the volumes 'notes' of role db"), "{refusal}");
+        assert!(refusal.contains("named volumes 'notes' of role db"), "{refusal}");
 
         fixture.cluster.kill_master()?;
         fixture.cluster.start_master()?;

@@ -31,7 +31,7 @@ fn restore_from_the_archive_of_keys_readmits_no_one() -> Result<()> {
     let thief = cluster.machine()?;
     let first = &mut cluster.first;
     first.remove_member(&removed)?;
-    assert_contains(&first.error_of(&["users", "rm", "ann"])?, "revokes CI logins: deploy");
+    assert_contains(&first.error_of(&["users", "rm", "ann"])?, "the CI logins of ann end: deploy");
     first.run(&["users", "rm", "ann", "--force"])?;
     let stored = directory(&survivor, Holder::Agent)?;
     eventually("the survivor's roster", || stored.roster().ok()?.cutoffs.remove("ann"))?;

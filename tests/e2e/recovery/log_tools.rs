@@ -256,7 +256,7 @@ async fn restore_does_not_repeat_a_drain_that_has_ended() {
     };
 
     let file = cluster.directory().join("backup").display().to_string();
-    mezzo(&cluster, &["drain", "127.0.0.1"]);
+    mezzo(&cluster, &["drain", "127.0.0.1", "--now"]);
     let is_drained =
         |cluster: &Cluster| mezzo(cluster, &["agents"]).contains("drained").then_some(());
     cluster.wait("the drain to end", is_drained).expect("the wait should succeed");

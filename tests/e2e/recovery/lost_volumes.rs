@@ -31,7 +31,7 @@ fn replaced_instance_starts_empty_and_its_files_outlast_the_return_of_the_machin
     lost.power_off()?;
     wait_for("app explain db", "`mezzo app replace /shop/db.0`")?;
     let refusal = ann.error_of(&["app", "replace", "db.0"])?;
-    assert!(refusal.contains("/shop/db would lose the data"), "{refusal}");
+    assert!(refusal.contains("/shop/db loses the data"), "{refusal}");
     run("app replace db.0 --force --dry-run")?;
     assert_eq!(ann.rows(&["app", "volumes", "ls"])?[0]["state"], "used");
 
@@ -58,7 +58,7 @@ fn replaced_instance_starts_empty_and_its_files_outlast_the_return_of_the_machin
 
     // The instance of an agent that is marked gone has no task any more.
     survivor.power_off()?;
-    cluster.first.run(&["mark-agent-gone", &survivor.ip().to_string()])?;
+    cluster.first.run(&["mark-agent-gone", &survivor.ip().to_string(), "--delete-data"])?;
     wait_for("app explain db", "`mezzo app replace /shop/db.0`")?;
     run("app replace db.0 --force --wait").map(drop)
 }

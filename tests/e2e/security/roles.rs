@@ -102,7 +102,7 @@ fn commands_accept_names_of_apps_and_machines() -> Result<()> {
         assert_fails(&ann, command, "matches both the app /shop/proxy and the task proxy");
     }
 
-    run(&cluster.first, &format!("drain {name}"))?;
+    run(&cluster.first, &format!("drain {name} --now --allow-downtime"))?;
     running(&ann, 0)?;
 
     run(&cluster.first, &format!("maintenance schedule {name}"))?;
@@ -179,7 +179,7 @@ fn developers_cannot_see_enter_or_stop_tasks_of_other_roles() -> Result<()> {
         request(&bob, &format!("{apps}/v2/apps/shop/checkout/restart"), Some(&json!({})))?;
     assert!(restart.contains(DENIED), "{restart}");
     assert_fails(&bob, "run --role shop -- true", DENIED);
-    assert_fails(&ann, "frameworks remove marathon", DENIED);
+    assert_fails(&ann, "frameworks remove marathon --allow-downtime", DENIED);
     assert_eq!(running(&ann, 2)?, tasks);
 
     for [_, task] in &tasks {

@@ -92,7 +92,7 @@ pub fn drain_two_agents(
     cluster.mezzo_as_operator(&format!("drain {first} --graceful --deadline 1h"))?;
     cluster.wait_for(&service, |status| is_drained(status, first))?;
 
-    cluster.mezzo_as_operator(&format!("drain {second} --graceful --deadline 1h"))?;
+    cluster.mezzo_as_operator(&format!("drain {second} --deadline 1h --allow-downtime"))?;
     cluster.wait_for(&service, |status| waits_because(status, "is down for maintenance"))?;
     ledger.progress(cluster)?;
     ensure!(

@@ -95,7 +95,7 @@ mod suite {
         cluster.destroy_agent(lost)?;
         cluster
             .wait_for("db", |status| waits_because(status, &format!("{name} does not answer")))?;
-        ledger.operate(&cluster, &format!("node replace db {name} --force"))?;
+        ledger.operate(&cluster, &format!("node replace db {name} --force --delete-data"))?;
         ledger.verify(&cluster)
     }
 

@@ -53,7 +53,7 @@ fn example_keeps_its_data_until_asked() -> Result<()> {
     assert_eq!(cluster.status("notes")?["parameters"]["title"], "Notes");
     cluster.mezzo("service update notes --set title=Ideas --set servers=3 --wait")?;
     assert!(http_get(address, "/")?.contains("Ideas on web-0"));
-    cluster.mezzo("service node remove notes web-1 web-2 --wait")?;
+    cluster.mezzo("service node remove notes web-1 web-2 --delete-data --wait")?;
     cluster.wait_for("notes", |_| volume_count(&cluster) == 1)?;
 
     cluster.mezzo("service delete notes --wait")?;

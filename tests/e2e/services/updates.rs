@@ -55,7 +55,7 @@ fn restore_of_the_masters_holds_a_service_until_it_is_adopted() -> Result<()> {
     let backup = cluster.master.directory().join("backup");
     cluster.mezzo(&format!("log backup {}", backup.display()))?;
     cluster.mezzo("service update db --set threads=2 --set servers=3 --wait")?;
-    cluster.mezzo("service node replace db web-1 --wait")?;
+    cluster.mezzo("service node replace db web-1 --delete-data --wait")?;
     let before = cluster.wait_until_ready("db")?;
 
     cluster.kill_scheduler();

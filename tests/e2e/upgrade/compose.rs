@@ -154,7 +154,10 @@ impl Project {
 
         self.wait_for_refusal("these clients lose access")?;
         let plan = run(first, &format!("{} --dry-run", self.apply))?;
-        ensure!(plan.contains("needs --force once") && plan.contains("the role blog"), "{plan}");
+        ensure!(
+            plan.contains("needs --allow-downtime") && plan.contains("the role blog"),
+            "{plan}"
+        );
 
         self.apply_by_force()?;
         wait_for(&self.cluster, "timed out")?;
@@ -169,7 +172,7 @@ impl Project {
     }
 
     fn apply_by_force(&mut self) -> Result<()> {
-        let plan = run(&self.laptop, &format!("{} --force", self.apply))?;
+        let plan = run(&self.laptop, &format!("{} --force --delete-data", self.apply))?;
         println!("{plan}");
         ensure!(plan.contains("kept volumes of /shop: data, messages[0], messages[1]"), "{plan}");
 

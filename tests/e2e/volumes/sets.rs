@@ -45,7 +45,7 @@ fn data_outlives_crashes_updates_restarts_and_removed_services() -> Result<()> {
         shop.add_note("removal")?;
         ensure!(shop.agent()? == agent, "the set has moved");
 
-        shop.machines.laptop.run(&["app", "rm", "/shop", "--force", "--wait"])?;
+        shop.machines.laptop.run(&["app", "rm", "/shop", "--force", "--delete-data", "--wait"])?;
         retry("the deletion of the volumes", || {
             let rows = shop.machines.operator().rows(&["volumes"])?;
             ensure!(rows.is_empty(), "{rows:#?}");
@@ -66,7 +66,7 @@ fn set_waits_for_its_agent_until_a_user_replaces_it() -> Result<()> {
         shop.add_note("reboot")?;
 
         shop.machines.agents[agent].power_off()?;
-        shop.machines.operator().run(&["mark-agent-gone", &address])?;
+        shop.machines.operator().run(&["mark-agent-gone", &address, "--delete-data"])?;
         let laptop = &shop.machines.laptop;
         retry("the remedy", || {
             let explanation = laptop.run(&["app", "explain", "/shop/db"])?;

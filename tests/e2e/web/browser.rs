@@ -103,6 +103,16 @@ fn user_manages_apps_groups_and_jobs() -> Result<()> {
 }
 
 #[test]
+fn no_button_does_more_than_its_dialog_says() -> Result<()> {
+    let mut cluster = JoinedCluster::init(&["--agent"])?;
+    let admin = cluster.add_user("olga", &["--permissions", "admin"])?;
+    let variables =
+        [("MEZZO_CONTEXTS_FILE", admin.directory().join("contexts.yaml").display().to_string())];
+    admin.host().run(|| Playwright::start_with("harms", &variables)).expect_success();
+    Ok(())
+}
+
+#[test]
 fn user_sets_deploys_and_removes_a_secret() -> Result<()> {
     let key = tempfile::NamedTempFile::new()?;
     std::fs::write(&key, "key".repeat(32))?;

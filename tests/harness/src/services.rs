@@ -185,7 +185,7 @@ impl ServiceTestbed for ServiceCluster {
     fn destroy_agent(&mut self, node: &Value) -> Result<()> {
         let number = agent_of(node)?;
         on_host(&self.network, number + 1, || self.agents[number] = None);
-        self.mezzo(&format!("mark-agent-gone agent{number}")).map(drop)
+        self.mezzo(&format!("mark-agent-gone agent{number} --delete-data")).map(drop)
     }
 
     fn logs(&self) -> String {

@@ -4,7 +4,7 @@ import { callOperator } from "../api/operator";
 import type { AgentRow } from "../api/protocol";
 import { ActionButton } from "../components/ActionButton";
 import { formatCount, shellQuote } from "../format";
-import { PinnedInstances } from "./PinnedInstances";
+import { impactOf } from "../harms/impact";
 
 /** The default of `mezzo drain --deadline`. */
 const MOVE_TIMEOUT_MINUTES = 10;
@@ -69,15 +69,15 @@ function Drain({ agent }: Props) {
       label="Drain"
       variant="danger"
       title={`Drain ${hostname}?`}
-      command={`mezzo drain ${isGraceful ? "--graceful " : ""}${shellQuote(agentId)}`}
+      command={`mezzo drain ${isGraceful ? "" : "--now "}${shellQuote(agentId)}`}
       denied={usePermission("drain_agents")}
+      plan={() => impactOf({ action: "drain", agentId, movesVolumes: false })}
       run={drain}
     >
       <p>
         Draining kills {formatCount(tasks, "task")}. The agent gets no new tasks until you
         reactivate it.
       </p>
-      <PinnedInstances agent={agent} />
       <label className="row">
         <input type="checkbox" checked={isGraceful} onChange={() => setGraceful(!isGraceful)} />{" "}
         Give frameworks up to {MOVE_TIMEOUT_MINUTES} minutes to start replacements first

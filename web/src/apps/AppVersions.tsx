@@ -1,30 +1,35 @@
 import { Undo2 } from "lucide-react";
 import { useState } from "react";
 import { useLocation } from "wouter";
+import { Badge } from "../components/Badge";
 import { Button } from "../components/Button";
 import { Loaded } from "../components/Loaded";
 import { Time } from "../components/Time";
 import { AppAction } from "./actions/AppAction";
-import { type AppProps, rollBack, useProject, useScheduler, useSchedulerOnce } from "./api";
+import { type AppProps, planned, useProject, useScheduler, useSchedulerOnce } from "./api";
 import { Diff } from "./Diff";
-import { type AppStatus, type FieldChange, kindOf, type Release, type Timestamp } from "./model";
+import {
+  type AppStatus,
+  type FieldChange,
+  kindOf,
+  type Release,
+  type Timestamp,
+  type Version as StoredVersion,
+} from "./model";
 import { appPath } from "./paths";
 import { ReleaseSummary } from "./ReleaseList";
-import { isFailedVersion } from "./releases";
 
 /** Number of versions that are loaded at a time. Each version takes two requests. */
 const BATCH = 10;
 
 export function AppVersions({ status }: AppProps) {
-  const history = useScheduler<{ versions: Timestamp[] }>(`/v2/apps${status.app.id}/versions`);
-  const project = useProject(status.app.id);
-  // A scheduler of 0.2 has no projects.
-  const releases = project.error?.status === 404 ? [] : project.data?.releases;
+  const history = useScheduler<StoredVersion[]>(`/mezzo/v1/versions${status.app.id}`);
+  const releases = useProject(status.app.id).data?.releases;
   const [count, setCount] = useState(BATCH);
   const [showsValues, setShowsValues] = useState(false);
   return (
     <Loaded remote={history}>
-      {({ versions }) => (
+      {(versions) => (
         <>
           <div className="row">
             <Button onClick={() => setShowsValues(!showsValues)}>
@@ -32,12 +37,13 @@ export function AppVersions({ status }: AppProps) {
             </Button>
           </div>
           <ol className="versions" aria-label="Versions">
-            {versions.slice(0, count).map((version, index) => (
+            {versions.slice(0, count).map(({ version, failed }, index) => (
               <Version
                 key={version}
                 status={status}
                 version={version}
-                previous={versions[index + 1]}
+                hasFailed={failed}
+                previous={versions[index + 1]?.version}
                 releases={releases}
                 showsValues={showsValues}
               />
@@ -65,15 +71,15 @@ interface VersionProps {
 }
 
 interface EntryProps extends VersionProps {
+  hasFailed: boolean;
   previous?: Timestamp;
   /** Undefined while the project loads. */
   releases?: Release[];
 }
 
-function Version({ previous, releases, ...props }: EntryProps) {
+function Version({ hasFailed, previous, releases, ...props }: EntryProps) {
   const { status, version } = props;
   const release = releases?.find(({ time }) => time === version);
-  const isOffered = releases && !isFailedVersion(releases, status.app.id, version);
   return (
     <li>
       <header className="row">
@@ -84,10 +90,11 @@ function Version({ previous, releases, ...props }: EntryProps) {
           <Time at={version} />
         </span>
         {release && <ReleaseSummary release={release} />}
+        {hasFailed && !release && <Badge tone="bad">Failed</Badge>}
         {version === status.app.version ? (
           <span className="tag">Current</span>
         ) : (
-          isOffered && <RollBack {...props} />
+          !hasFailed && <RollBack {...props} />
         )}
       </header>
       {previous ? (
@@ -121,11 +128,7 @@ function RollBack({ status, version, showsValues }: VersionProps) {
   const changes = data.filter(({ path }) => path !== "instances");
   if (changes.length === 0) return null;
 
-  async function run(force: boolean) {
-    await rollBack(app.id, { version, force });
-    navigate(appPath(app.id, kindOf(app)));
-  }
-
+  const showApp = () => navigate(appPath(app.id, kindOf(app)));
   return (
     <AppAction
       status={status}
@@ -133,10 +136,9 @@ function RollBack({ status, version, showsValues }: VersionProps) {
       icon={Undo2}
       command={`mezzo app rollback ${app.id} --to ${version}`}
       deploys
-      run={run}
+      {...planned("rollback", app.id, () => ({ version }), showApp)}
     >
       <p>Deploys this version again, with the current number of instances.</p>
-      <Diff changes={changes} />
     </AppAction>
   );
 }

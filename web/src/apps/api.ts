@@ -6,6 +6,7 @@ import { type Reloadable, type Remote, useCall, useWatch } from "../api/hooks";
 import { RequestError } from "../api/multiplexer";
 import type { SchedulerResponse } from "../api/protocol";
 import { useWindow } from "../api/useWindow";
+import { confirming, type Harm } from "../harms/model";
 import type {
   Apply,
   AppPage,
@@ -14,9 +15,11 @@ import type {
   Kind,
   Plan,
   Project,
+  Remove,
   Replace,
   Restart,
   Rollback,
+  Scale,
 } from "./model";
 import { taskIdPrefix } from "./paths";
 
@@ -26,12 +29,15 @@ export const PAGE_SIZE = 100;
 interface RefusalBody {
   message?: string;
   details?: Detail[];
+  harms?: Harm[];
 }
 
 /** A response of the scheduler with an error status. */
 export class Refusal extends RequestError {
   /** The errors of the validator. */
   readonly fields: { path: string; message: string }[];
+  /** The harms that the request has not confirmed. */
+  readonly harms: Harm[];
 
   constructor({ status, body }: SchedulerResponse) {
     const { message = `The scheduler answered with status ${status}.`, details = [] }: RefusalBody =
@@ -42,6 +48,7 @@ export class Refusal extends RequestError {
       message: fields.map((field) => `${field.path}: ${field.message}`).join("; ") || message,
     });
     this.fields = fields;
+    this.harms = (body as RefusalBody | undefined)?.harms ?? [];
   }
 }
 
@@ -55,29 +62,39 @@ export function apply(body: Partial<Apply>) {
   return request<Plan>("POST", "/mezzo/v1/apply", body);
 }
 
-export function rollBack(id: string, body: Partial<Rollback> = {}) {
-  return request<Plan>("POST", `/mezzo/v1/rollback${id}`, body);
+interface Changes {
+  apply: Apply;
+  rollback: Rollback;
+  restart: Restart;
+  scale: Scale;
+  replace: Replace;
+  remove: Remove;
 }
 
-/** Reads the effects of `rollBack`, without changing anything. */
-export function useRollbackPlan(id: string, rollback: Partial<Rollback>): Reloadable<Plan> {
-  const body = { ...rollback, dryRun: true };
-  return unwrap(useCall("scheduler", { method: "POST", path: `/mezzo/v1/rollback${id}`, body }));
+/** Returns the `plan` and the `run` of a dialog whose change the scheduler can plan. */
+export function planned<K extends keyof Changes>(
+  change: K,
+  id: string,
+  bodyOf: (form: FormData) => Partial<Changes[K]>,
+  onDone?: (plan: Plan) => void,
+) {
+  const path = `/mezzo/v1/${change}${id}`;
+  const body = (form: FormData) => ({ ...bodyOf(form), force: form.has("force") || undefined });
+  return {
+    plan: async (form: FormData) => request<Plan>("POST", path, { ...body(form), dryRun: true }),
+    async run(form: FormData, confirmed: Harm[]) {
+      const plan = await request<Plan>("POST", confirming(path, confirmed), body(form));
+      onDone?.(plan);
+    },
+  };
 }
 
-export function restart(body: Partial<Restart>) {
-  return request<Plan>("POST", "/mezzo/v1/restart", body);
-}
-
-export function replaceInstance(id: string, index: number) {
-  const body: Replace = { index, dryRun: false };
-  return request<Plan>("POST", `/mezzo/v1/replace${id}`, body);
-}
-
-/** Reads the effects of `replaceInstance`, without changing anything. */
-export function useReplacementPlan(id: string, index: number): Reloadable<Plan> {
-  const body: Replace = { index, dryRun: true };
-  return unwrap(useCall("scheduler", { method: "POST", path: `/mezzo/v1/replace${id}`, body }));
+/** Like `planned`, for a merge patch of one app. */
+export function plannedUpdate(id: string, patchOf: (form: FormData) => object) {
+  return planned("apply", "", (form) => ({
+    definition: { id, ...patchOf(form) },
+    mode: "update" as const,
+  }));
 }
 
 /** Follows the response to a `GET`. */

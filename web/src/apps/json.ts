@@ -28,3 +28,13 @@ export function withValue(root: unknown, [key, ...rest]: Path, value: unknown): 
   if (typeof key === "string") return { ...asObject(root), [key]: child };
   return asArray(root).toSpliced(key, 1, ...(child === undefined ? [] : [child]));
 }
+
+/** Returns `current` with the differences from `old` to `edited`. A list changes as a whole. */
+export function withEdits(current: unknown, old: unknown, edited: unknown): unknown {
+  if (JSON.stringify(old) === JSON.stringify(edited)) return current;
+  if (!isObject(current) || !isObject(edited)) return edited;
+
+  const keys = Object.keys({ ...edited, ...current });
+  const merge = (key: string) => withEdits(current[key], asObject(old)[key], edited[key]);
+  return Object.fromEntries(keys.map((key) => [key, merge(key)]));
+}

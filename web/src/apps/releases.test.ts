@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
 import { type App, definitionOf, type Release } from "./model";
-import { isFailedVersion, rollbackTargets } from "./releases";
+import { rollbackTargets } from "./releases";
 
-const day = (number: number, hour = "00") => `2026-01-0${number}T${hour}:00:00.000Z`;
+const day = (number: number) => `2026-01-0${number}T00:00:00.000Z`;
 
 /** Numbers the releases from 1, and returns the newest first. */
 function history(...releases: Partial<Release>[]): Release[] {
@@ -23,14 +23,6 @@ test.each([
   ["a database has stayed", history({}, {}, { returnsTo: 1, stayed: stayed(true) }), [2, 1]],
 ])("after %s, a rollback offers the other releases that worked", (_, releases, numbers) => {
   expect(rollbackTargets(releases).map(({ number }) => number)).toEqual(numbers);
-});
-
-test("a version has failed with its release, also if it only scales the app", () => {
-  const releases = history({}, { outcome: "returned" }, { returnsTo: 1 });
-  const versions = [day(1), day(2), day(2, "12"), day(3)];
-  const failed = versions.filter((version) => isFailedVersion(releases, "/web", version));
-  expect(failed).toEqual([day(2), day(2, "12")]);
-  expect(isFailedVersion(releases, "/db", day(2))).toBe(false);
 });
 
 test("the editor gets nothing that a release has pinned", () => {

@@ -1,8 +1,6 @@
 /** Chooses the targets that a rollback offers. Lists of releases begin with the newest. */
 
-import type { Outcome, Release, Timestamp } from "./model";
-
-const FAILURES: Outcome[] = ["failed", "returned", "partly returned"];
+import type { Release } from "./model";
 
 /** Returns the releases that have worked, apart from those that the project already runs. */
 export function rollbackTargets(releases: Release[]): Release[] {
@@ -20,10 +18,4 @@ function originOf(releases: Release[], start: number): number {
     if (number === origin && outcome === "succeeded" && !isPartial) origin = returnsTo ?? origin;
   }
   return origin;
-}
-
-/** A version that changes only settings belongs to the app's previous release. */
-export function isFailedVersion(releases: Release[], app: string, version: Timestamp): boolean {
-  const release = releases.find(({ apps, time }) => app in apps && time <= version);
-  return release !== undefined && FAILURES.includes(release.outcome);
 }

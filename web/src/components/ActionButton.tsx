@@ -1,4 +1,8 @@
-import { type ReactNode, useState } from "react";
+import { type ReactNode, useRef, useState } from "react";
+import { Refusal } from "../apps/api";
+import { type Harm, ownersOfLostData, unseen } from "../harms/model";
+import { PreviewList } from "../harms/PreviewList";
+import { type Planner, usePreview } from "../harms/usePreview";
 import { useSubmit } from "../hooks/useSubmit";
 import { type Appearance, Button } from "./Button";
 import { Command } from "./Copy";
@@ -11,8 +15,10 @@ interface ActionProps extends Appearance {
   /** Verb on the dialog's submit button; `label` by default. */
   submitLabel?: string;
   title: string;
+  /** Asks the schedulers what the action would do. */
+  plan?: Planner;
   /** Performs the action. If it throws, the dialog stays open and shows the error. */
-  run: (form: FormData) => Promise<unknown>;
+  run: (form: FormData, confirmed: Harm[]) => Promise<unknown>;
   /** Text that the user must type to confirm an action that cannot be undone. */
   confirmText?: string;
   /** Equivalent `mezzo` command. */
@@ -38,17 +44,60 @@ export function ActionButton(props: ActionProps) {
 }
 
 function ActionDialog(props: ActionProps & { onClose: () => void }) {
-  const { label, title, variant, run, confirmText = "", command, children, onClose } = props;
+  const { label, title, variant, plan, run, command, children, onClose } = props;
+  const formRef = useRef<HTMLFormElement>(null);
+  const { preview, isLoading, onEdit, setHarms, ...planning } = usePreview(formRef, plan);
+  const { harms = [] } = preview;
+
   const [typed, setTyped] = useState("");
-  const { onSubmit, isPending, error } = useSubmit((form) => run(form).then(onClose));
+  const [accepted, setAccepted] = useState<Harm[]>([]);
+  const confirmText = props.confirmText || ownersOfLostData(harms);
+  const needsAcceptance = !confirmText && harms.some(({ impliedBy }) => impliedBy !== "request");
+  const hasAccepted = unseen(harms, accepted).length === 0;
+
+  function askAgain(latest: Harm[]): never {
+    setHarms(latest);
+    setTyped("");
+    throw new Error("Nothing was changed. Check the harms, and confirm again.");
+  }
+
+  async function submit(form: FormData) {
+    // The master knows no harms, so its calls need this last look.
+    const latest = (await plan?.(form))?.harms ?? [];
+    if (unseen(latest, harms).length > 0) askAgain(latest);
+
+    try {
+      await run(form, harms);
+    } catch (error) {
+      if (error instanceof Refusal && error.harms.length > 0) askAgain([...harms, ...error.harms]);
+      throw error;
+    }
+    onClose();
+  }
+
+  const { onSubmit, isPending, error = planning.error } = useSubmit(submit);
+  const isConfirmed = (!confirmText || typed === confirmText) && (!needsAcceptance || hasAccepted);
   return (
     <Dialog title={title} onClose={onClose}>
-      <form className="stack" onSubmit={onSubmit}>
-        {children}
+      <form ref={formRef} className="stack" onSubmit={onSubmit} aria-busy={isLoading}>
+        <div style={{ display: "contents" }} onChange={onEdit}>
+          {children}
+        </div>
+        <PreviewList preview={preview} />
         {confirmText && (
           <Field label={`Type “${confirmText}” to confirm`}>
             <input value={typed} onChange={(event) => setTyped(event.target.value)} />
           </Field>
+        )}
+        {needsAcceptance && (
+          <label className="row">
+            <input
+              type="checkbox"
+              checked={hasAccepted}
+              onChange={({ target }) => setAccepted(target.checked ? harms : [])}
+            />
+            Accept this harm
+          </label>
         )}
         {command && <Command text={command} />}
         {error && <Notice tone="bad">{error}</Notice>}
@@ -56,8 +105,8 @@ function ActionDialog(props: ActionProps & { onClose: () => void }) {
           <Button onClick={onClose}>Cancel</Button>
           <Button
             type="submit"
-            variant={variant === "danger" ? "danger" : "primary"}
-            disabled={isPending || typed !== confirmText}
+            variant={variant === "danger" || harms.length > 0 ? "danger" : "primary"}
+            disabled={isPending || isLoading || !isConfirmed}
           >
             {props.submitLabel ?? label}
           </Button>

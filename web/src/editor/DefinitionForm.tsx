@@ -1,9 +1,9 @@
-import { useId, useState } from "react";
+import { useId, useRef, useState } from "react";
 import { useSchedulerOnce } from "../apps/api";
 import { isObject } from "../apps/json";
 import type { Kind } from "../apps/model";
 import { Field } from "../components/Field";
-import { image, withDefaultNetwork } from "./bindings";
+import { type Binding, image, withClearedFields, withDefaultNetwork } from "./bindings";
 import { parse, print, type Problem } from "./document";
 import { type Input, NAME, SECTIONS } from "./sections";
 
@@ -11,11 +11,14 @@ interface DefinitionFormProps {
   kind: Kind;
   isNew: boolean;
   text: string;
+  /** The text before all edits. */
+  original: string;
   problems: Problem[];
   onChange: (text: string) => void;
 }
 
-export function DefinitionForm({ kind, isNew, text, problems, onChange }: DefinitionFormProps) {
+export function DefinitionForm(props: DefinitionFormProps) {
+  const { kind, isNew, text, original, problems, onChange } = props;
   // While the JSON is broken, the form is locked and shows the last readable text.
   const [readable, setReadable] = useState(text);
   const isReadable = isObject(parse(text).definition);
@@ -23,8 +26,21 @@ export function DefinitionForm({ kind, isNew, text, problems, onChange }: Defini
   const { definition } = parse(readable);
 
   const network = useSchedulerOnce<{ enabled: boolean }>("/mezzo/v1/network");
+  const beforeClearing = useRef(new Map<Binding, unknown>()).current;
+
+  /** Returns the definition in which an empty input last had a value. */
+  function lastFilled(binding: Binding): unknown {
+    const initial = parse(original).definition;
+    const wasCleared = !binding.read(definition) && binding.read(initial);
+    return beforeClearing.get(binding) ?? (wasCleared ? initial : definition);
+  }
+
   function write({ binding }: Input, value: string) {
-    const edited = binding.write(definition, value);
+    const base = value ? withClearedFields(definition, binding, lastFilled(binding)) : definition;
+    if (value) beforeClearing.delete(binding);
+    else beforeClearing.set(binding, definition);
+
+    const edited = binding.write(base, value);
     const choosesNetwork = isNew && binding === image && network.data?.enabled;
     onChange(print(choosesNetwork ? withDefaultNetwork(edited) : edited));
   }

@@ -2,8 +2,8 @@ import { Rocket } from "lucide-react";
 import { useLocation } from "wouter";
 import { useCall } from "../api/hooks";
 import { ForceField } from "../apps/actions/AppAction";
-import { apply } from "../apps/api";
-import { type AppStatus, definitionOf, type Kind } from "../apps/model";
+import { planned } from "../apps/api";
+import { type Apply, type AppStatus, definitionOf, type Kind } from "../apps/model";
 import { appPath, crumbsOf, lastSegment } from "../apps/paths";
 import { ActionButton } from "../components/ActionButton";
 import { Button } from "../components/Button";
@@ -30,17 +30,15 @@ export default function Editor({ kind, status }: { kind: Kind; status?: AppStatu
   const defaults = app ? undefined : ownDefaults;
   const dryRun = useDryRun(draft.isEdited ? draft.text : undefined, mode, defaults);
 
-  async function deploy(form: FormData) {
-    const { changes } = await apply({
-      definition: withDefaults(JSON.parse(draft.text), defaults),
-      mode,
-      defaults: "mezzo",
-      force: form.has("force"),
-    });
-    const [first, second] = changes;
+  const body = (): Partial<Apply> => ({
+    definition: withDefaults(JSON.parse(draft.text), defaults),
+    mode,
+    defaults: "mezzo",
+  });
+  const deploy = planned("apply", "", body, ({ changes: [first, second] }) => {
     draft.discard();
     navigate(first && !second ? appPath(first.id, kind) : `/${kind}s`);
-  }
+  });
 
   const actions = (
     <>
@@ -54,9 +52,8 @@ export default function Editor({ kind, status }: { kind: Kind; status?: AppStatu
         title="Deploy this plan"
         variant="primary"
         icon={Rocket}
-        run={deploy}
+        {...deploy}
       >
-        <Plan dryRun={dryRun} />
         {status?.deployment && <ForceField />}
       </ActionButton>
     </>
@@ -72,7 +69,8 @@ export default function Editor({ kind, status }: { kind: Kind; status?: AppStatu
     >
       {app && draft.isStale && (
         <Notice tone="warning">
-          The {kind} has changed since you began this draft. Deploying the draft undoes that change.
+          The {kind} has changed since you began this draft. Correct the JSON to take that change
+          over.
         </Notice>
       )}
       <div className="editor">
@@ -80,6 +78,7 @@ export default function Editor({ kind, status }: { kind: Kind; status?: AppStatu
           kind={kind}
           isNew={!app}
           text={draft.text}
+          original={draft.original}
           problems={dryRun?.problems ?? []}
           onChange={draft.edit}
         />

@@ -1,12 +1,12 @@
-import { PlannedChanges } from "../apps/PlannedChanges";
 import { Notice } from "../components/Notice";
+import { PreviewList } from "../harms/PreviewList";
 import { lineNumber } from "./document";
 import type { DryRun } from "./useDryRun";
 
 /** Shows what a deployment would change, or why the scheduler would refuse it. */
 export function Plan({ dryRun }: { dryRun?: DryRun }) {
   if (!dryRun) return <p className="muted">The scheduler checks your changes while you type.</p>;
-  const { text, problems, changes = [], effects = [], error } = dryRun;
+  const { text, problems, preview = {}, error } = dryRun;
   return (
     <div className="plan stack">
       {error && <Notice tone="bad">{error}</Notice>}
@@ -15,10 +15,7 @@ export function Plan({ dryRun }: { dryRun?: DryRun }) {
           <strong>Line {lineNumber(text, from)}:</strong> <code>{path.join(".")}</code> {message}
         </Notice>
       ))}
-      <PlannedChanges changes={changes} />
-      {effects.map((effect) => (
-        <p key={effect}>{effect}</p>
-      ))}
+      <PreviewList preview={preview} />
     </div>
   );
 }

@@ -6,6 +6,8 @@ import { shellQuote } from "../format";
 export interface Binding {
   /** The field whose errors appear at the input. */
   path: Path;
+  /** The other fields that empty input changes. They return with the next input. */
+  cleared?: Path[];
   read(definition: unknown): string;
   write(definition: unknown, input: string): unknown;
 }
@@ -36,11 +38,22 @@ function mainField(binding: Binding, defaults = {}): Binding {
   const parent = binding.path.slice(0, -1);
   return {
     ...binding,
+    cleared: [typeof parent.at(-1) === "number" ? parent.slice(0, -1) : parent],
     write: (definition, input) =>
       input
         ? binding.write(withDefault(definition, parent, defaults), input)
         : withValue(definition, parent, undefined),
   };
+}
+
+/** Takes the fields that empty input has removed from `earlier`. */
+export function withClearedFields(
+  definition: unknown,
+  { cleared = [] }: Binding,
+  earlier: unknown,
+) {
+  const restore = (result: unknown, path: Path) => withValue(result, path, valueAt(earlier, path));
+  return cleared.reduce(restore, definition);
 }
 
 function withDefault(definition: unknown, path: Path, value: unknown): unknown {
@@ -84,7 +97,13 @@ export const healthPath = adjusting(
 );
 
 /** The default type of a container, `DOCKER`, requires an image. */
-export const image = adjusting(mainField(text("container", "docker", "image")), withValidType);
+export const image: Binding = {
+  ...adjusting(mainField(text("container", "docker", "image")), withValidType),
+  cleared: [
+    ["container", "docker"],
+    ["container", "type"],
+  ],
+};
 
 function withValidType(definition: unknown): unknown {
   const hasImage = valueAt(definition, ["container", "docker"]) !== undefined;

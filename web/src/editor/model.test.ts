@@ -1,4 +1,5 @@
 import { expect, test } from "vitest";
+import { withEdits } from "../apps/json";
 import * as bind from "./bindings";
 import { lineNumber, locate, parse, print } from "./document";
 import newApp from "./newApp.json";
@@ -25,6 +26,13 @@ test("a job without a schedule stays a job", () => {
   const scheduled = bind.schedule.write({ mezzo: { job: {} } }, "@daily");
   expect(bind.schedule.read(scheduled)).toBe("@daily");
   expect(bind.schedule.write(scheduled, "")).toEqual({ mezzo: { job: {} } });
+});
+
+test("a draft keeps the changes that others have made meanwhile", () => {
+  const old = { mem: 64, env: { A: "1", B: "1" }, cmd: "v1" };
+  const edited = { mem: 128, env: { A: "1" }, cmd: "v1" };
+  const current = { mem: 64, env: { A: "2", B: "1", C: "2" }, cmd: "v2" };
+  expect(withEdits(current, old, edited)).toEqual({ mem: 128, env: { A: "2", C: "2" }, cmd: "v2" });
 });
 
 test("a container port moves the app from the host's network to the bridge", () => {

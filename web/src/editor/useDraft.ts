@@ -1,7 +1,7 @@
 import { useState } from "react";
 import { DRAFT_PREFIX, session } from "../api/session";
-import { asObject } from "../apps/json";
-import { parse } from "./document";
+import { asObject, withEdits } from "../apps/json";
+import { parse, print } from "./document";
 
 interface Draft {
   text: string;
@@ -12,7 +12,8 @@ interface Draft {
 /** Keeps the edits of `original` in the browser, until the user deploys, discards or logs out. */
 export function useDraft(name: string, original: string) {
   const [key] = useState(() => storageKey(name));
-  const [draft, setDraft] = useState(() => load(key));
+  const [stored, setDraft] = useState(() => load(key));
+  const draft = stored && rebase(stored, original);
 
   function discard() {
     setDraft(undefined);
@@ -27,7 +28,23 @@ export function useDraft(name: string, original: string) {
   }
 
   const { text, base } = draft ?? { text: original, base: original };
-  return { text, isEdited: draft !== undefined, isStale: base !== original, edit, discard };
+  return {
+    text,
+    original,
+    isEdited: draft !== undefined,
+    isStale: base !== original,
+    edit,
+    discard,
+  };
+}
+
+/** Moves the user's edits onto the current definition, once they are valid JSON. */
+function rebase(draft: Draft, base: string): Draft {
+  if (draft.base === base) return draft;
+  const [old, edited, current] = [draft.base, draft.text, base].map(
+    (text) => parse(text).definition,
+  );
+  return edited === undefined ? draft : { text: print(withEdits(current, old, edited)), base };
 }
 
 /** Users who share a browser have separate drafts. */

@@ -2,8 +2,9 @@ import { useEffect, useState } from "react";
 import { connectionStatus } from "../api/connection";
 import type { AppDefaults } from "../api/protocol";
 import { apply, Refusal } from "../apps/api";
-import type { AppChange, Apply } from "../apps/model";
+import type { Apply } from "../apps/model";
 import { errorMessage } from "../format";
+import type { Preview } from "../harms/model";
 import { useStore } from "../store";
 import { withDefaults } from "./defaults";
 import { locate, parse, type Problem } from "./document";
@@ -15,9 +16,7 @@ export interface DryRun {
   /** The checked text, which lags behind the user's typing. */
   text: string;
   problems: Problem[];
-  changes?: AppChange[];
-  /** The scheduler's sentences about volumes, routes and losses. */
-  effects?: string[];
+  preview?: Preview;
   /** A refusal that concerns no field. */
   error?: string;
 }
@@ -51,13 +50,13 @@ async function dryRun(text: string, mode: Apply["mode"], defaults?: AppDefaults)
   const { definition, syntaxError } = parse(text);
   if (syntaxError) return { text, problems: [syntaxError] };
   try {
-    const { changes, effects } = await apply({
+    const preview = await apply({
       definition: withDefaults(definition, defaults),
       mode,
       defaults: "mezzo",
       dryRun: true,
     });
-    return { text, problems: [], changes, effects };
+    return { text, problems: [], preview };
   } catch (error) {
     const fields = error instanceof Refusal ? error.fields : [];
     const problems = fields.map(({ path, message }) => locate(text, path, message));

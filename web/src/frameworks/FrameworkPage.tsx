@@ -18,6 +18,7 @@ import {
   formatPercent,
   shellQuote,
 } from "../format";
+import { impactOf } from "../harms/impact";
 import { usePathSegments } from "../hooks/usePathSegments";
 import { frameworkPath } from "../paths";
 import { CPUS, MEMORY } from "../resources";
@@ -122,6 +123,7 @@ function TearDown({ framework: { frameworkId, name, principal, tasks } }: Props)
       confirmText={name}
       command={`mezzo frameworks remove ${shellQuote(frameworkId)}`}
       denied={usePermission("teardown_frameworks", principal)}
+      plan={() => impactOf({ action: "removeFramework", frameworkId }, name)}
       run={() => callOperator("TEARDOWN", { framework_id: { value: frameworkId } })}
     >
       <p>This kills {formatCount(tasks, "task")} and removes the framework permanently.</p>

@@ -607,16 +607,11 @@ export type PersistentVolume = {
 
 export type Phase = "queued" | "accessing" | "reserving" | "uploading" | "prefilling" | "stopping" | "snapshotting" | "committing" | "restoring" | "copying" | "starting" | "succeeded" | "failed";
 
-export type PinnedInstance = {
-  app: PathId;
-  index: number;
-  reason: string;
-};
-
 export type Plan = {
   deploymentId: string | null;
   changes: Array<AppChange>;
   effects: Array<string>;
+  harms: import("./harms").Harm[];
   roles?: { [key in PathId]: string };
   releases?: { [key in PathId]: Timestamp | null };
   release?: ReleaseId;
@@ -782,6 +777,12 @@ export type ReleasedApp = {
   images: Array<string>;
 };
 
+export type Remove = {
+  deleteData: boolean;
+  force: boolean;
+  dryRun: boolean;
+};
+
 export type Replace = {
   index: number;
   dryRun: boolean;
@@ -883,6 +884,12 @@ export type RunState = "active" | "succeeded" | "failed" | "stopped";
 export type RunWait = {
   place: number;
   reason: string;
+};
+
+export type Scale = {
+  factor: number;
+  force: boolean;
+  dryRun: boolean;
 };
 
 export type ScalingDecision = {
@@ -1003,6 +1010,11 @@ export type UnreachableStrategy = "disabled" | { inactiveAfterSeconds: number, e
 export type UpgradeStrategy = {
   maximumOverCapacity: number;
   minimumHealthCapacity: number;
+};
+
+export type Version = {
+  version: Timestamp;
+  failed: boolean;
 };
 
 export type VersionInfo = {

@@ -3,11 +3,13 @@ import { callOperator } from "../api/operator";
 import { ActionButton } from "../components/ActionButton";
 import { Field } from "../components/Field";
 import { shellQuote } from "../format";
+import { impactOf } from "../harms/impact";
+import type { Preview } from "../harms/model";
+import { agentsOn, resolveMachine } from "./machines";
 import {
   type Machine,
   type MachineId,
   NANOSECONDS_PER_SECOND,
-  parseMachine,
   reschedule,
   type Unavailability,
   windowsOf,
@@ -27,14 +29,14 @@ async function updateSchedule(machines: MachineId[], unavailability?: Unavailabi
   await callOperator("UPDATE_MAINTENANCE_SCHEDULE", { schedule: { windows } });
 }
 
-function addWindow(form: FormData) {
+async function addWindow(form: FormData) {
   const names = String(form.get("machines")).match(/[^\s,]+/g) ?? [];
   const startMs = Date.parse(String(form.get("start"))) || Date.now();
   const hours = Number(form.get("hours"));
   const fromSeconds = (seconds: number) => ({
     nanoseconds: Math.round(seconds) * NANOSECONDS_PER_SECOND,
   });
-  return updateSchedule(names.map(parseMachine), {
+  return updateSchedule(await Promise.all(names.map(resolveMachine)), {
     start: fromSeconds(startMs / 1000),
     duration: hours > 0 ? fromSeconds(hours * 3600) : undefined,
   });
@@ -50,7 +52,7 @@ export function Schedule({ denied, onDone }: ActionProps) {
       denied={denied}
       run={(form) => addWindow(form).then(onDone)}
     >
-      <Field label="Machines" hint="Host names or IP addresses, separated by spaces">
+      <Field label="Machines" hint="Names or addresses from the page Agents, separated by spaces">
         <input name="machines" required />
       </Field>
       <Field label="Start" hint="Local time. Leave empty to start now.">
@@ -76,6 +78,18 @@ export function Unschedule({ machine: { id, name }, denied, onDone }: MachinePro
   );
 }
 
+async function impactOfStart(id: MachineId): Promise<Preview> {
+  const togetherWith = (await agentsOn(id)).map(({ agentId }) => agentId);
+  const drains = togetherWith.map((agentId) =>
+    impactOf({ action: "drain", agentId, movesVolumes: false, togetherWith }),
+  );
+  const impacts = await Promise.all(drains);
+  return {
+    effects: impacts.flatMap(({ effects = [] }) => effects),
+    harms: impacts.flatMap(({ harms = [] }) => harms),
+  };
+}
+
 export function Start({ machine: { id, name }, denied, onDone }: MachineProps) {
   return (
     <ActionButton
@@ -84,6 +98,7 @@ export function Start({ machine: { id, name }, denied, onDone }: MachineProps) {
       title={`Take ${name} down?`}
       command={`mezzo maintenance start ${shellQuote(name)}`}
       denied={denied}
+      plan={() => impactOfStart(id)}
       run={() => callOperator("START_MAINTENANCE", { machines: [id] }).then(onDone)}
     >
       <p>

@@ -26,7 +26,7 @@ export function TargetActions({ target }: { target: TargetId }) {
         title={`Remove ${name}?`}
         command={`mezzo notify rm ${shellQuote(name)} ${owner}`}
         denied={denied}
-        run={() => request("DELETE", targetPath(target))}
+        run={() => request("DELETE", `${targetPath(target)}&confirm=lostProtection`)}
       >
         <p>The target gets no further messages. To add it again, you need its URL.</p>
       </ActionButton>

@@ -3,7 +3,8 @@ import type { SecretInfo } from "../api/protocol";
 import { useSchedulerOnce } from "../apps/api";
 import { ActionButton } from "../components/ActionButton";
 import { Field } from "../components/Field";
-import { removeSecret, setSecret } from "./api";
+import type { Harm } from "../harms/model";
+import { impactOfRemoval, removeSecret, setSecret } from "./api";
 
 /** Waits for a change, and then shows its result and the new list. */
 export type Report = (change: Promise<string>) => Promise<void>;
@@ -16,13 +17,14 @@ interface SetSecretProps {
 }
 
 export function SetSecret({ secret, denied, report }: SetSecretProps) {
-  async function save(form: FormData) {
+  async function save(form: FormData, confirmed: Harm[]) {
     const text = (field: string) => String(form.get(field));
     const file = form.get("file");
     const hasFile = file instanceof File && file.name !== "";
     if (hasFile && text("value")) throw new Error("Enter a value or choose a file, but not both.");
     const id = { role: secret?.role ?? text("role"), name: secret?.name ?? text("name") };
-    await report(setSecret(id, hasFile ? file : new Blob([text("value")]), form.has("deploy")));
+    const value = hasFile ? file : new Blob([text("value")]);
+    await report(setSecret(id, value, form.has("deploy"), confirmed));
   }
 
   return (
@@ -71,15 +73,15 @@ function NameFields() {
 }
 
 export function RemoveSecret({ secret, report }: { secret: SecretInfo; report: Report }) {
-  const remove = (form: FormData) =>
-    report(removeSecret(secret, Number(form.get("version")) || undefined, form.has("force")));
+  const versionOf = (form: FormData) => Number(form.get("version")) || undefined;
   return (
     <ActionButton
       label="Remove"
       variant="quiet"
       title={`Remove ${secret.name}`}
       confirmText={secret.name}
-      run={remove}
+      plan={(form) => impactOfRemoval(secret, versionOf(form))}
+      run={(form) => report(removeSecret(secret, versionOf(form)))}
     >
       <p>
         Running tasks keep their values. New tasks and rollbacks that need a removed version fail.
@@ -92,9 +94,6 @@ export function RemoveSecret({ secret, report }: { secret: SecretInfo; report: R
           ))}
         </select>
       </Field>
-      <label className="row">
-        <input type="checkbox" name="force" /> Remove even if apps use it (force)
-      </label>
     </ActionButton>
   );
 }

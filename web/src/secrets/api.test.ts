@@ -1,14 +1,12 @@
 import { beforeEach, expect, test, vi } from "vitest";
-import type { SecretInfo } from "../api/protocol";
 import type { SecretUse } from "../apps/model";
-import { removeSecret, setSecret } from "./api";
+import { setSecret } from "./api";
 
 const { call, request } = vi.hoisted(() => ({ call: vi.fn(), request: vi.fn() }));
 vi.mock("../api/connection", () => ({ connection: { call } }));
 vi.mock("../apps/api", () => ({ request }));
 
 const KEY = { role: "shop", name: "key" };
-const SECRET: SecretInfo = { ...KEY, versions: [{ version: 3, created: 1 }] };
 const USES: SecretUse[] = [
   { name: "key", app: "/old", version: 2, kind: "pinned" },
   { name: "key", app: "/fixed", version: 2, kind: "explicit" },
@@ -35,17 +33,4 @@ test.each([
 test("a new value deploys only the apps with an older pinned version", async () => {
   await setSecret({ ...KEY, name: "/key" }, new Blob(["x"]), true);
   expect(request).toHaveBeenLastCalledWith("POST", "/mezzo/v1/restart", { apps: ["/old"] });
-});
-
-test("removal needs force if a version is in use, or the scheduler does not answer", async () => {
-  await expect(removeSecret(SECRET, 2, false)).rejects.toThrow("used by /old, /fixed.");
-  await expect(removeSecret(SECRET, undefined, false)).rejects.toThrow("/current");
-  await expect(removeSecret(SECRET, 3, false)).rejects.toThrow("cannot view");
-  request.mockRejectedValueOnce(new Error("timeout"));
-  await expect(removeSecret(SECRET, 1, false)).rejects.toThrow("timeout");
-  expect(call).not.toHaveBeenCalled();
-
-  await removeSecret(SECRET, 1, false);
-  await removeSecret(SECRET, 2, true);
-  expect(call.mock.calls.map(([, params]) => params.remove.name)).toEqual(["key@1", "key@2"]);
 });

@@ -1,11 +1,13 @@
-/** Changes of secrets. They follow the same rules as `mezzo secret`. */
+/** Changes of secrets. */
 
 import { connection } from "../api/connection";
 import { RequestError } from "../api/multiplexer";
 import type { SecretInfo } from "../api/protocol";
-import { request } from "../apps/api";
+import { Refusal, request } from "../apps/api";
 import type { SecretUse } from "../apps/model";
 import { errorMessage, formatBytes } from "../format";
+import { impactOf } from "../harms/impact";
+import { confirming, type Harm } from "../harms/model";
 
 /** The masters' `SECRET_BYTES_MAX`. A much larger request would close the socket. */
 const VALUE_BYTES_MAX = 128 << 10;
@@ -16,7 +18,12 @@ interface SecretId {
 }
 
 /** Stores a value, optionally deploys the apps with an older version, and describes the result. */
-export async function setSecret(id: SecretId, value: Blob, deploys: boolean): Promise<string> {
+export async function setSecret(
+  id: SecretId,
+  value: Blob,
+  deploys: boolean,
+  confirmed: Harm[] = [],
+): Promise<string> {
   const { stored } = await connection.call("secrets", {
     set: { ...id, value: await encode(value) },
   });
@@ -28,51 +35,42 @@ export async function setSecret(id: SecretId, value: Blob, deploys: boolean): Pr
   }
   if (!deploys) return `${outcome} Apps that have a version keep it until they are deployed.`;
   try {
-    return `${outcome} ${await deployUsers(id, stored?.version)}`;
+    return `${outcome} ${await deployUsers(id, stored?.version, confirmed)}`;
   } catch (error) {
+    if (error instanceof Refusal && error.harms.length > 0) throw error;
     throw new Error(`${outcome} Could not deploy its apps: ${errorMessage(error)}`);
   }
 }
 
-/** Removes one version or all versions. Without `force`, refuses a version that an app uses. */
-export async function removeSecret(
-  secret: SecretInfo,
-  version: number | undefined,
-  force: boolean,
-) {
+/** Asks what the removal of one version, or of all versions, would do. */
+export function impactOfRemoval({ role, name, versions }: SecretInfo, version?: number) {
+  const latest = versions.at(-1)?.version ?? null;
+  return impactOf({ action: "removeSecret", role, name, version: version ?? null, latest });
+}
+
+export async function removeSecret(secret: SecretInfo, version?: number) {
   const name = version === undefined ? secret.name : `${secret.name}@${version}`;
-  if (!force) {
-    const latest = secret.versions.at(-1)?.version;
-    const uses = (await usesOf(secret)).filter(
-      (use) => version === undefined || (use.version ?? latest) === version,
-    );
-    if (uses.some((use) => use.kind === "backupStorage")) {
-      throw new Error(
-        `${name} opens the backups of ${secret.role}. Run \`mezzo backup storage rm\` first.`,
-      );
-    }
-    const apps = new Set(uses.map(({ app }) => app ?? "an app that you cannot view"));
-    if (apps.size > 0) {
-      throw new Error(`${name} is used by ${[...apps].join(", ")}. Update these apps first.`);
-    }
-  }
   await connection.call("secrets", { remove: { role: secret.role, name } });
   return `Removed ${name}.`;
 }
 
-async function deployUsers(id: SecretId, latest?: number): Promise<string> {
+async function deployUsers(
+  id: SecretId,
+  latest: number | undefined,
+  confirmed: Harm[],
+): Promise<string> {
   const uses = await usesOf(id);
   const outdated = uses.filter((use) => use.kind === "pinned" && use.version !== latest);
   const apps = outdated.flatMap(({ app }) => app ?? []);
   const sentences = [];
   if (uses.some((use) => use.kind === "certificate")) {
     const query = new URLSearchParams({ role: id.role, secret: id.name });
-    await request("POST", `/mezzo/v1/certificates?${query}`);
+    await request("POST", confirming(`/mezzo/v1/certificates?${query}`, confirmed));
     sentences.push("Its routes now serve this certificate.");
   }
   if (outdated.length === 0) sentences.push("No app needs a deployment.");
   if (apps.length > 0) {
-    await request("POST", "/mezzo/v1/restart", { apps });
+    await request("POST", confirming("/mezzo/v1/restart", confirmed), { apps });
     sentences.push(`Deploying ${apps.join(", ")}.`);
   }
   if (apps.length < outdated.length)

@@ -5,6 +5,7 @@ import { Badge } from "../components/Badge";
 import { Card } from "../components/Card";
 import { Fact, Facts } from "../components/Facts";
 import { Meter } from "../components/Meter";
+import { confirming } from "../harms/model";
 import { type PlanStatus, TONES } from "./model";
 import { StateBadge } from "./StateBadge";
 
@@ -62,13 +63,14 @@ export function PlanProgress(props: PlanProps) {
 function PlanAction({ service, plan, action }: PlanProps & { action: keyof typeof ACTIONS }) {
   const denied = usePermission("manage_services", service);
   const { label, effect } = ACTIONS[action];
+  const path = `/v1/services/${service}/plans/${action}?plan=${plan.id}`;
   return (
     <ActionButton
       label={label}
       title={`${label} ${plan.name}`}
       denied={denied}
       command={`mezzo service plan ${action} ${service} ${plan.id}`}
-      run={() => request("POST", `/v1/services/${service}/plans/${action}?plan=${plan.id}`)}
+      run={(_, confirmed) => request("POST", confirming(path, confirmed))}
     >
       <p>{effect}</p>
     </ActionButton>

@@ -32,7 +32,7 @@ export function DestroyVolume({ volume, onDestroyed }: DestroyVolumeProps) {
       variant="danger"
       title="Destroy this volume?"
       confirmText={name}
-      command={`mezzo volumes rm --agent ${shellQuote(agentId)} ${shellQuote(name)} --force`}
+      command={`mezzo volumes rm --agent ${shellQuote(agentId)} ${shellQuote(name)} --delete-data`}
       denied={principal === undefined ? undefined : denied}
       run={destroy}
     >

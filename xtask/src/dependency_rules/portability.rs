@@ -21,6 +21,7 @@ const PORTABLE: &[&str] = &[
     "mezzo-builds",
     "mezzo-discovery",
     "mezzo-enrollment",
+    "mezzo-harms",
     "mezzo-health",
     "mezzo-instances",
     "mezzo-journal",

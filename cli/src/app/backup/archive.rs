@@ -76,10 +76,15 @@ impl<'a> Archive<'a> {
     }
 
     /// Deletes snapshots, and frees their space.
-    pub async fn forget(&self, owner: &PathId, ids: Vec<SnapshotId>) -> Result<(), Failure> {
+    pub async fn forget(
+        &self,
+        owner: &PathId,
+        ids: Vec<SnapshotId>,
+        force: bool,
+    ) -> Result<(), Failure> {
         let repository = Repository::of(owner.as_str());
         let request = ForgetBackups { role: self.role().to_owned(), repository, ids };
-        self.access("forget", request).await.map(drop)
+        self.access(&format!("forget?force={force}"), request).await.map(drop)
     }
 
     /// Returns the sentence for a name without snapshots.

@@ -183,7 +183,7 @@ impl AgentSets {
     pub(crate) async fn warn_about_kept_volumes(&self, host: &str) -> Result<(), Failure> {
         let all = volumes::list(&self.client, &PathId::root()).await?;
         for kept in all.iter().filter(|kept| kept.host == host && kept.state == VolumeState::Kept) {
-            if !volumes::is_superseded(kept, &all) {
+            if !kept.is_superseded(&all) {
                 let retention = volumes::retention(kept, self.client.machines().await);
                 warn(&format!("{retention}, which no instance uses"));
             }

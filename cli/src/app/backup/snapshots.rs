@@ -68,14 +68,9 @@ async fn remove(
     rows: &[SnapshotRow<'_>],
     force: bool,
 ) -> Result<(), Failure> {
-    if !force {
-        show::print(client, &rows, &output::table(rows))?;
-        return Err(Failure::new("this would delete these snapshots").hint("confirm with --force"));
-    }
-
     for of_owner in rows.chunk_by(|left, right| left.owner == right.owner) {
         let ids = of_owner.iter().map(|row| row.snapshot.id.clone()).collect();
-        archive.forget(of_owner[0].owner, ids).await?;
+        archive.forget(of_owner[0].owner, ids, force).await?;
     }
 
     let lines = rows.iter().map(|row| format!("deleted the snapshot {}\n", row.snapshot.id));

@@ -4,23 +4,22 @@
 //! learns only their versions.
 
 use hyper::Method;
-use mezzo_access::SchedulerKind;
 use mezzo_apps_model::api::PREFIX;
 use mezzo_apps_model::backup::RoleStorage;
-use mezzo_apps_model::{PathId, role_flag};
+use mezzo_apps_model::role_flag;
+use mezzo_harms::Action;
 use mezzo_sdk::Master;
-use mezzo_services_core::api::{BackupStatus, ServiceStatus};
 use serde::Serialize;
 use serde_json::json;
 
 use super::operations;
 use crate::app::client::{Client, RequestError, SchedulerFlag};
 use crate::app::domains::percent_encoded;
-use crate::app::{backup_facts, default_role_of_apps, show};
+use crate::app::{default_role_of_apps, show};
 use crate::arguments::Global;
 use crate::backup::{PendingPassword, StorageFlags, read_secret_key};
 use crate::client::context::ContextsFile;
-use crate::client::scheduler::candidates;
+use crate::client::impact::Schedulers;
 use crate::output::failure::{Failure, note, warn};
 
 #[derive(Debug, clap::Args)]
@@ -188,48 +187,14 @@ async fn test(client: &Client, request: &RoleStorage) -> Result<Result<(), Failu
 async fn remove(client: &Client, role: &str, force: bool) -> Result<(), Failure> {
     let current = require(client, role).await?;
 
-    let all = backup_facts::fetch(client, &PathId::root()).await?;
-    let scheduled = all.iter().find(|state| state.set.role == role && state.policy.is_some());
-    if let Some(state) = scheduled
-        && !force
-    {
-        return Err(Failure::new(format!("the backups of {} would fail", state.set))
-            .hint("end them with `mezzo app update NAME --backup off`, or confirm with --force"));
-    }
-    if !force {
-        check_no_service_uses(client, role).await?;
-    }
+    let master = client.global.connect().await?;
+    let action = Action::RemoveBackupStorage { role: role.to_owned() };
+    Schedulers::new(&client.global, &master).confirm(&action, force).await?;
 
-    client.call::<()>(Method::DELETE, &path(role), None).await?;
+    client.call::<()>(Method::DELETE, &format!("{}&force={force}", path(role)), None).await?;
     let text = format!("removed the storage of the role {role}\n");
     show::print(client, &current, &text)?;
     note(&format!("the backups stay in {}; keep their password", current.storage));
-    Ok(())
-}
-
-async fn check_no_service_uses(client: &Client, role: &str) -> Result<(), Failure> {
-    let kind = SchedulerKind::SERVICES;
-    let frameworks = client.global.connect().await?.frameworks().await?;
-    if candidates(kind, &frameworks).is_empty() {
-        return Ok(());
-    }
-
-    let scheduler = Client::new(&client.global, kind, None).await?;
-    let services: Vec<ServiceStatus> = scheduler.get("/v1/services").await.map_err(|error| {
-        Failure::from(error).hint("services may use the storage; to remove it anyway, pass --force")
-    })?;
-    for ServiceStatus { name, backups, .. } in services {
-        if let Some(BackupStatus { storage_role: Some(used), storage_parameter: Some(key), .. }) =
-            backups
-            && used == role
-        {
-            return Err(Failure::new(format!("the backups of the service {name} would fail"))
-                .hint(format!(
-                    "end them with `mezzo service update {name} --set {key}=false`, or confirm \
-                     with --force"
-                )));
-        }
-    }
     Ok(())
 }
 

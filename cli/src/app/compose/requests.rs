@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use mezzo_apps_compose::{ServiceDefinition, Translation};
 use mezzo_apps_model::PathId;
 use mezzo_apps_model::api::{Apply, PREFIX, Plan};
+use mezzo_harms::HarmKind;
 
 use crate::app::client::{Client, RequestError};
 use crate::app::defaults::Defaults;
@@ -31,6 +32,15 @@ impl Requests<'_> {
     /// Returns the request for the whole file.
     pub(super) fn whole(&self, translation: &Translation) -> Apply {
         Apply { remove: self.remove.clone(), ..self.part(&translation.definitions) }
+    }
+
+    /// Has the user accept harms early, before the command builds images or stores secrets.
+    pub(super) async fn confirm(&self, plan: &Plan, kinds: &[HarmKind]) -> Result<(), Failure> {
+        if !self.template.dry_run {
+            let harms = plan.harms.iter().filter(|harm| kinds.contains(&harm.kind)).cloned();
+            self.client.global.consent.obtain(&Vec::from_iter(harms), self.template.force).await?;
+        }
+        Ok(())
     }
 
     /// Sends a dry run, and fails with the errors of both the file and the scheduler.

@@ -1,17 +1,14 @@
 //! `--route` for Compose files, and the questions about ports that a translation leaves open.
 
-use std::collections::BTreeSet;
-
 use hyper::StatusCode;
 use mezzo_apps_compose::{RouteRequest, Routing, Translation};
 use mezzo_apps_model::api::PREFIX;
 use mezzo_apps_model::routing::ProjectRouting;
-use mezzo_apps_model::{App, PathId};
 use mezzo_sdk::v1::master::response::get_agents::Agent;
 
 use crate::app::client::{Client, RequestError};
 use crate::app::defaults::Defaults;
-use crate::output::failure::{Failure, note, warn};
+use crate::output::failure::{Failure, note};
 use crate::output::quantity::has_port;
 
 #[derive(Debug, Default, PartialEq, clap::Args)]
@@ -74,24 +71,6 @@ pub(super) fn check_agents(agents: &[Agent], translation: &Translation, routing:
             routing.unavailable_ports.insert(port);
         }
     }
-}
-
-/// Refuses to split a route with an app that the apply leaves running, and warns of the routes that
-/// end with a pruned app.
-pub(super) fn check_other_apps(
-    translation: &Translation,
-    stored: &[App],
-    pruned: &BTreeSet<PathId>,
-) -> Result<(), Failure> {
-    let messages = translation.check_routes(stored, pruned);
-    if let Some(error) = messages.errors.first() {
-        return Err(Failure::new(error.to_string()));
-    }
-
-    for warning in &messages.warnings {
-        warn(&warning.to_string());
-    }
-    Ok(())
 }
 
 /// Prints the new routes and the private ports.

@@ -75,15 +75,8 @@ async fn allow(
     force: bool,
 ) -> Result<RouterSettings, Failure> {
     let before = open_ports(client).await?;
-    let closing = before.iter().filter(|(port, _)| !ports.contains(**port));
-    let closing = Vec::from_iter(closing.map(|(port, app)| format!("port {port} of {app}")));
-    if !closing.is_empty() && !force {
-        return Err(Failure::new(format!("the routers would close {}", closing.join(", ")))
-            .hint("add these ports to --tcp-ports, or confirm with --force"));
-    }
-
-    let settings: RouterSettings =
-        client.call(Method::PUT, &format!("{path}?tcpPorts={ports}"), None).await?;
+    let path = format!("{path}?tcpPorts={ports}&force={force}");
+    let settings: RouterSettings = client.call(Method::PUT, &path, None).await?;
     if settings.tcp_ports != *ports {
         warn("the ports of SSH and of Mezzo's daemons stay closed for routes");
     }

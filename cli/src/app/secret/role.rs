@@ -4,6 +4,7 @@ use std::fmt;
 
 use mezzo_apps_model::api::{Restart, SecretUse, SecretUseKind};
 use mezzo_apps_model::{MissingSecret, role_flag};
+use mezzo_harms::Action;
 use mezzo_sdk::Master;
 use mezzo_types::{SecretName, UNRESERVED_ROLE};
 use serde::Serialize;
@@ -12,6 +13,7 @@ use super::uses::{self, app_names, default_role_of_apps, find_scheduler};
 use crate::app::client::{Client, SchedulerFlag};
 use crate::app::deploy::{self, DeployFlags};
 use crate::arguments::Global;
+use crate::client::impact::Schedulers;
 use crate::output::failure::{Failure, note, warn};
 use crate::output::findings::in_time;
 use crate::output::{self, Format};
@@ -154,39 +156,21 @@ impl<'a> RoleSecrets<'a> {
     }
 
     pub(super) async fn remove(&self, secret: &SecretName, force: bool) -> Result<(), Failure> {
-        if !force {
-            self.check_unused(secret).await?;
-        }
         let role = &self.role;
+        let action = Action::RemoveSecret {
+            role: role.clone(),
+            name: secret.name.clone(),
+            version: secret.version,
+            latest: self.version(&secret.name).await?,
+        };
+        let schedulers = Schedulers::new(self.global, &self.master);
+        schedulers.with_apps_at(self.scheduler.scheduler.clone()).confirm(&action, force).await?;
+
         let mut rows = Vec::new();
         for version in self.master.remove_secret(role, &secret.to_string()).await? {
             rows.push(RemovedVersion { role, name: &secret.name, version });
         }
         self.print(&format!("removed {secret} of the role {role}"), &rows)
-    }
-
-    async fn check_unused(&self, secret: &SecretName) -> Result<(), Failure> {
-        let latest = self.version(&secret.name).await?;
-        let mut uses = self.uses(&secret.name).await.map_err(|failure| {
-            failure.hint("--force removes the secret without checking whether apps use it")
-        })?;
-        uses.retain(|entry| secret.version.is_none() || entry.version.or(latest) == secret.version);
-
-        match app_names(&uses) {
-            None => Ok(()),
-            Some(_) if uses.iter().any(|entry| entry.kind == SecretUseKind::BackupStorage) => {
-                let flag = role_flag(&self.role);
-                Err(Failure::new(format!("{secret} opens the backups of the role {}", self.role))
-                    .hint(format!("first run `mezzo backup storage rm {flag}`")))
-            }
-            Some(apps) if uses.iter().all(|entry| entry.kind == SecretUseKind::Certificate) => {
-                Err(Failure::new(format!("{secret} is the certificate of the routes of {apps}"))
-                    .hint("change or remove these routes first; with --force they keep serving a copy"))
-            }
-            Some(apps) => Err(Failure::new(format!("{secret} is used by {apps}")).hint(
-                "change or remove these apps first; with --force their tasks keep running, but cannot be replaced",
-            )),
-        }
     }
 
     async fn store(&self, name: &str, value: Vec<u8>) -> Result<Stored, Failure> {

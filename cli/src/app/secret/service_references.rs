@@ -15,14 +15,6 @@ use crate::arguments::Global;
 use crate::output::failure::{Failure, warn};
 use crate::output::findings::in_time;
 
-/// Warns of the apps that refer to a deleted service.
-pub(crate) async fn warn_of_deletion(global: &Global, service: &ServiceStatus) {
-    let lookup = async { references(global, &global.connect().await?, service).await };
-    if let Some(apps) = app_names(&in_time("the app scheduler", lookup).await.unwrap_or_default()) {
-        warn(&format!("{} is still used by {apps}; change or remove these apps", service.name));
-    }
-}
-
 /// Names the apps that were deployed with an older password or address of a service.
 pub(crate) async fn note_outdated_apps(global: &Global, service: &ServiceStatus) {
     let role = role_of_apps(service);
@@ -62,6 +54,6 @@ async fn references(
     Ok(uses)
 }
 
-fn role_of_apps(service: &ServiceStatus) -> &str {
+pub(crate) fn role_of_apps(service: &ServiceStatus) -> &str {
     service.role.rsplit_once('/').map_or(&service.role, |(parent, _)| parent)
 }

@@ -6,6 +6,7 @@ use hyper::Method;
 use mezzo_access::SchedulerKind;
 use mezzo_apps_model::PathId;
 use mezzo_apps_model::api::{Defaults, PREFIX, SecretUse};
+use mezzo_harms::name_list;
 use mezzo_sdk::Master;
 use serde::de::IgnoredAny;
 
@@ -14,9 +15,6 @@ use crate::app::deploy::DeployFlags;
 use crate::app::domains::percent_encoded;
 use crate::arguments::Global;
 use crate::output::failure::Failure;
-
-/// Maximum number of apps that a message names.
-const NAMED_APPS_MAX: usize = 10;
 
 /// Returns `None` if the cluster has no app scheduler. A scheduler that is only disconnected still
 /// has apps.
@@ -85,10 +83,5 @@ pub(super) fn app_names<'a>(uses: impl IntoIterator<Item = &'a SecretUse>) -> Op
     let name = |entry: &'a SecretUse| {
         entry.app.as_ref().map_or("apps that you may not view", PathId::as_str)
     };
-    let names = Vec::from_iter(BTreeSet::from_iter(uses.into_iter().map(name)));
-    match names.split_at(names.len().min(NAMED_APPS_MAX)) {
-        ([], _) => None,
-        (named, []) => Some(named.join(", ")),
-        (named, rest) => Some(format!("{} and {} more", named.join(", "), rest.len())),
-    }
+    name_list(BTreeSet::from_iter(uses.into_iter().map(name)))
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use mezzo_apps_model::PathId;
 use mezzo_apps_model::api::{AppStatus, Volume};
 
-use super::{index_of, of_project};
+use super::of_project;
 use crate::app::client::Client;
 use crate::output::failure::Failure;
 
@@ -44,7 +44,7 @@ impl Names {
                 ))
                 .hint(format!("return to it with `mezzo app volumes keep {project} {text}`")));
             }
-            return Ok((volume.name.clone(), index_of(volume)));
+            return Ok((volume.name.clone(), volume.replica()));
         }
 
         let (name, index) = split_index(text);

@@ -10,11 +10,13 @@ use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
 use hyper::{Method, Request, Response, StatusCode, Uri, header};
 use mezzo_access::{SchedulerKind, dial};
+use mezzo_apps_model::project::ReleaseId;
 use mezzo_apps_model::{Detail, PathId};
 use mezzo_discovery::DIAL_DELAY;
+use mezzo_harms::Harm;
 use mezzo_sdk::Identity;
 use serde::Deserialize;
-use serde::de::{DeserializeOwned, IgnoredAny};
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::net::TcpStream;
 use tokio::sync::OnceCell;
@@ -54,8 +56,14 @@ pub(crate) struct Client {
 /// The failure of a request.
 #[derive(Debug)]
 pub(crate) enum RequestError {
-    Lost { kind: &'static SchedulerKind, address: String, cause: Cause },
+    Lost {
+        kind: &'static SchedulerKind,
+        address: String,
+        cause: Cause,
+    },
     Refused(StatusCode, Refusal),
+    /// The user has not accepted the harms of the request.
+    Unconfirmed(Box<Failure>),
 }
 
 /// The reason why the client gives up an exchange although the connection reports no error.
@@ -77,10 +85,18 @@ enum ExchangeError {
 pub(crate) struct Refusal {
     pub(crate) message: String,
     pub(crate) details: Vec<Detail>,
-    deployments: Vec<IgnoredAny>,
+    /// The deployments that are in the way, and their numbered release.
+    pub(crate) deployments: Vec<DeploymentRef>,
+    pub(crate) release: Option<Box<ReleaseId>>,
+    harms: Vec<Harm>,
     /// The app that the request has named. The client adds it to a 404.
     #[serde(skip)]
     pub(crate) unknown_app: Option<PathId>,
+}
+
+#[derive(Debug, Deserialize)]
+pub(crate) struct DeploymentRef {
+    pub(crate) id: String,
 }
 
 impl Client {
@@ -126,17 +142,48 @@ impl Client {
         self.call(Method::GET, path, None).await
     }
 
-    /// Sends a request. An empty response is read as `null`.
+    /// Sends a request, and has the user confirm its harms. An empty response is read as `null`.
     pub(crate) async fn call<T: DeserializeOwned>(
         &self,
         method: Method,
         path: &str,
         body: Option<Value>,
     ) -> Result<T, RequestError> {
-        let (address, response) = self.send(method, path, "application/json", body).await?;
+        let (address, response) = self.send_with_consent(method, path, body.as_ref()).await?;
         let text = self.in_time(&address, read_text(response)).await?;
         serde_json::from_str(if text.is_empty() { "null" } else { &text })
             .map_err(|error| self.lost(&address, error.into()))
+    }
+
+    /// Repeats a request with the user's answer, as long as the scheduler finds further harms.
+    async fn send_with_consent(
+        &self,
+        method: Method,
+        path: &str,
+        body: Option<&Value>,
+    ) -> Result<(String, Incoming), RequestError> {
+        let consent = &self.global.consent;
+        loop {
+            let sent = consent.confirmation();
+            let path = match sent.to_string() {
+                words if words.is_empty() || method == Method::GET => path.to_owned(),
+                words if path.contains('?') => format!("{path}&confirm={words}"),
+                words => format!("{path}?confirm={words}"),
+            };
+
+            let outcome = self.send(method.clone(), &path, "application/json", body).await;
+            if let Err(RequestError::Refused(_, Refusal { harms, .. })) = &outcome
+                && !harms.is_empty()
+            {
+                // The scheduler has already applied the request's `force`.
+                let answer = consent.obtain(harms, false).await;
+                answer.map_err(|failure| RequestError::Unconfirmed(failure.into()))?;
+                if consent.confirmation() != sent {
+                    continue;
+                }
+            }
+            return outcome;
+        }
     }
 
     /// Subscribes to server-sent events.
@@ -151,7 +198,7 @@ impl Client {
         method: Method,
         path: &str,
         accept: &str,
-        body: Option<Value>,
+        body: Option<&Value>,
     ) -> Result<(String, Incoming), RequestError> {
         let connected = self.connect().await;
         let (Location { address, tls_name }, stream) =
@@ -166,7 +213,7 @@ impl Client {
         if let Some(authorization) = self.identity.auth_header().header() {
             request = request.header(header::AUTHORIZATION, authorization);
         }
-        let body = body.map(|body| body.to_string()).unwrap_or_default();
+        let body = body.map(Value::to_string).unwrap_or_default();
 
         let exchange = async { self.exchange(stream, &tls_name, request.body(body)?).await };
         let response = self.in_time(&address, exchange).await?;
@@ -299,7 +346,11 @@ impl Events<'_> {
 impl RequestError {
     /// Returns whether the request may succeed after a failover.
     pub(crate) fn is_temporary(&self) -> bool {
-        !matches!(self, RequestError::Refused(status, _) if status.is_client_error())
+        match self {
+            RequestError::Lost { .. } => true,
+            RequestError::Refused(status, _) => !status.is_client_error(),
+            RequestError::Unconfirmed(_) => false,
+        }
     }
 }
 
@@ -323,6 +374,10 @@ impl From<RequestError> for Failure {
                         "check that `mezzo {}` runs; --scheduler selects another address",
                         kind.command
                     ))
+            }
+            RequestError::Unconfirmed(failure) => *failure,
+            RequestError::Refused(_, Refusal { message, release: Some(_), .. }) => {
+                Failure::new(message).hint("with --wait, an apply waits for its turn")
             }
             RequestError::Refused(_, refusal) if !refusal.details.is_empty() => {
                 let details =

@@ -2,36 +2,44 @@
 
 use std::time::Duration;
 
+use mezzo_harms::{Action, HarmKind, Impact, StoppedInstance};
+use mezzo_sdk::Master;
 use mezzo_sdk::v1::AgentId;
 use mezzo_sdk::v1::master::{Call, call};
 
 use super::call_of;
 use super::evacuation::Evacuation;
-use super::pinned::Pinned;
 use crate::app::{SoleImages, warn_about_quota_limits};
 use crate::arguments::Global;
 use crate::arguments::values::positive_duration;
 use crate::client::find;
-use crate::cluster::sole_copies::SoleCopies;
+use crate::client::impact::Schedulers;
+use crate::cluster::sole_copies::{self, Departure};
 use crate::output::failure::{Failure, note};
 use crate::output::machines::Machines;
+use crate::output::{self, Format, Row};
 
 #[derive(Debug, clap::Args)]
+#[command(after_help = "To stop instances that cannot move, pass --allow-downtime.")]
 pub(crate) struct DrainArguments {
     /// The agent's name, address or id, as `mezzo agents` shows it.
     agent: String,
 
-    /// Let frameworks start replacements on other agents before the remaining tasks are killed.
+    /// Kill the tasks at once. By default, frameworks first start replacements on other agents.
     #[arg(long)]
+    now: bool,
+
+    /// The default.
+    #[arg(long, conflicts_with = "now", hide = true)]
     graceful: bool,
 
-    /// Maximum time that --graceful waits for frameworks.
-    #[arg(long, value_name = "TIME", default_value = "10m", requires = "graceful", value_parser = positive_duration)]
+    /// Maximum time that frameworks have for starting replacements.
+    #[arg(long, value_name = "TIME", default_value = "10m", conflicts_with = "now", value_parser = positive_duration)]
     deadline: Duration,
 
     /// First move the volumes of apps to other agents, and wait for that. If a move fails, exit
     /// with 1 and kill no task.
-    #[arg(long, requires = "graceful")]
+    #[arg(long)]
     move_volumes: bool,
 
     /// Maximum time between the stop signal and SIGKILL; overrides longer grace periods of tasks.
@@ -42,7 +50,7 @@ pub(crate) struct DrainArguments {
     #[arg(long)]
     mark_gone: bool,
 
-    /// Let --mark-gone proceed although the agent has volumes or the only copy of a built image.
+    /// Let --mark-gone proceed without waiting for other copies of built images.
     #[arg(long, requires = "mark_gone")]
     force: bool,
 
@@ -52,63 +60,52 @@ pub(crate) struct DrainArguments {
 }
 
 pub(crate) async fn drain(global: &Global, arguments: DrainArguments) -> Result<(), Failure> {
-    let DrainArguments {
-        agent,
-        graceful,
-        deadline,
-        move_volumes,
-        max_grace,
-        mark_gone,
-        force,
-        dry_run,
-    } = arguments;
+    let DrainArguments { agent, now, deadline, move_volumes, max_grace, mark_gone, force, .. } =
+        &arguments;
     let master = global.connect().await?;
-    let agent_id = find::agent_id(&master, &agent).await?;
+    let agent_id = find::agent_id(&master, agent).await?;
     let id = agent_id.value.clone();
     let name = Machines::fetch(global).await.of_agent(&id).to_owned();
+    if arguments.dry_run {
+        return preview(global, &master, &agent_id, *move_volumes).await;
+    }
 
-    let mut moving = Vec::new();
-    if move_volumes {
+    let schedulers = Schedulers::new(global, &master);
+    let action = |moves_volumes| Action::Drain {
+        agent_id: id.clone(),
+        moves_volumes,
+        together_with: Vec::new(),
+    };
+    if *move_volumes {
         let evacuation = Evacuation::open(global, &master, &agent_id).await?;
-        if dry_run {
-            moving = evacuation.preview().await?;
-        } else {
-            evacuation.run().await?;
-        }
+        schedulers.confirm(&action(true), false).await?;
+        evacuation.run().await?;
     }
-
-    let (mut pinned, mut sole_images) =
-        tokio::join!(Pinned::fetch(global, &master, &id), SoleImages::find(global, &master, &id));
-    pinned.omit_apps(&moving);
-    if dry_run {
-        if let Some(images) = &sole_images {
-            images.preview();
-        }
-        return pinned.print(global.output);
-    }
-    pinned.warn();
+    schedulers.confirm(&action(false), false).await?;
 
     // A drained agent still serves its images, so only --mark-gone must wait before the drain.
-    if mark_gone {
+    let mut sole_images = SoleImages::find(global, &master, &id).await;
+    if *mark_gone {
         if let Some(images) = sole_images.take()
             && !force
+            && !global.consent.delete_data
         {
             let hint = "nothing was drained; remove the cause, or drain without --mark-gone";
             images.wait().await.map_err(|failure| failure.hint(hint))?;
         }
-        SoleCopies::find(global, &master, &agent_id).await?.check_drain(force)?;
+        sole_copies::confirm_loss(global, &master, &agent_id, Departure::AfterDrain).await?;
     }
 
     let drain = call::DrainAgent {
         agent_id,
         max_grace_period: max_grace.and_then(|grace| grace.try_into().ok()),
-        mark_gone: Some(mark_gone),
-        move_timeout: if graceful { deadline.try_into().ok() } else { None },
+        mark_gone: Some(*mark_gone),
+        move_timeout: if *now { None } else { (*deadline).try_into().ok() },
     };
     master.invoke(Call { drain_agent: Some(drain), ..call_of(call::Type::DrainAgent) }).await?;
 
     note(&format!("agent {name} is draining; `mezzo agents` shows when it is drained"));
-    if graceful {
+    if !now {
         note(&format!(
             "frameworks move their tasks first; until then, `mezzo reactivate {agent}` cancels the drain"
         ));
@@ -121,6 +118,53 @@ pub(crate) async fn drain(global: &Global, arguments: DrainArguments) -> Result<
         images.wait().await.map_err(|failure| failure.hint(hint))?;
     }
     Ok(())
+}
+
+/// Lists the instances that cannot move. Fails if the list is incomplete.
+async fn preview(
+    global: &Global,
+    master: &Master,
+    agent_id: &AgentId,
+    moves_volumes: bool,
+) -> Result<(), Failure> {
+    if moves_volumes {
+        Evacuation::open(global, master, agent_id).await?.preview().await?;
+    }
+    if let Some(images) = SoleImages::find(global, master, &agent_id.value).await {
+        images.preview();
+    }
+
+    let action = Action::Drain {
+        agent_id: agent_id.value.clone(),
+        moves_volumes,
+        together_with: Vec::new(),
+    };
+    let Impact { harms, stopped, .. } = Schedulers::new(global, master).impact(&action).await?;
+    if global.output == Format::Json || !stopped.is_empty() {
+        output::print(global.output, &stopped)?;
+    }
+    for line in global.consent.preview(&harms, false).lines() {
+        note(line);
+    }
+
+    if harms.iter().any(|harm| harm.kind == HarmKind::Unchecked) {
+        let hint = "`mezzo status` checks the schedulers";
+        return Err(Failure::new("the list is incomplete").hint(hint));
+    }
+    match stopped.len() {
+        0 => note("dry run: found no instance that cannot move"),
+        1 => note("dry run: this instance cannot move, so a drain would take it down"),
+        _ => note("dry run: these instances cannot move, so a drain would take them down"),
+    }
+    Ok(())
+}
+
+impl Row for StoppedInstance {
+    const HEADINGS: &'static [&'static str] = &["KIND", "NAME", "INSTANCE", "REASON"];
+
+    fn cells(&self) -> Vec<String> {
+        vec![self.kind.clone(), self.name.clone(), self.instance.clone(), self.reason.clone()]
+    }
 }
 
 pub(crate) async fn deactivate(global: &Global, agent: &str) -> Result<(), Failure> {

@@ -3,7 +3,6 @@
 //! A move runs tasks on the old agent, and restarts the apps there if it fails. Both need offers,
 //! so the agent stays active until its last set has moved.
 
-use mezzo_apps_model::PathId;
 use mezzo_sdk::Master;
 use mezzo_sdk::v1::AgentId;
 
@@ -53,13 +52,12 @@ impl<'a> Evacuation<'a> {
         })
     }
 
-    /// Names the sets that would move, and returns their apps.
-    pub(super) async fn preview(&self) -> Result<Vec<PathId>, Failure> {
-        let sets = self.sets.movable().await?;
-        for set in &sets {
+    /// Names the sets that would move.
+    pub(super) async fn preview(&self) -> Result<(), Failure> {
+        for set in self.sets.movable().await? {
             note(&format!("dry run: {set} would move first"));
         }
-        Ok(sets.into_iter().flat_map(|set| set.apps).collect())
+        Ok(())
     }
 
     /// Moves all sets, and leaves the agent deactivated, so that it gets no new set before its

@@ -5,9 +5,11 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use clap::{Args, Subcommand};
 use mezzo_apps_model::Timestamp;
+use mezzo_harms::Action;
 use mezzo_sdk::v1;
 use mezzo_sdk::v1::allocator::inverse_offer_status::Status;
 use mezzo_sdk::v1::maintenance::{Schedule, Window};
+use mezzo_sdk::v1::master::response::get_agents::Agent;
 use mezzo_sdk::v1::master::{Call, call};
 use serde::Serialize;
 
@@ -15,6 +17,7 @@ use super::{call_of, invoke};
 use crate::arguments::Global;
 use crate::arguments::values::positive_duration;
 use crate::client::find;
+use crate::client::impact::Schedulers;
 use crate::output::failure::{Failure, note};
 use crate::output::quantity;
 use crate::output::{self, Row};
@@ -67,6 +70,7 @@ pub(crate) async fn maintenance(
         MaintenanceCommand::Status => status(global).await,
         MaintenanceCommand::Start { machines } => {
             let machines = resolve(global, &current_schedule(global).await?, machines).await?;
+            confirm_start(global, &machines).await?;
             let start = Some(call::StartMaintenance { machines });
             let call = Call { start_maintenance: start, ..call_of(call::Type::StartMaintenance) };
             invoke(global, call).await?;
@@ -82,6 +86,32 @@ pub(crate) async fn maintenance(
             Ok(())
         }
     }
+}
+
+async fn confirm_start(global: &Global, machines: &[v1::MachineId]) -> Result<(), Failure> {
+    let master = global.connect().await?;
+    let mut agents = master.agents().await?.agents;
+    agents.retain(|agent| machines.iter().any(|machine| runs_on(agent, machine)));
+    let ids =
+        Vec::from_iter(agents.into_iter().flat_map(|agent| agent.agent_info.id).map(|id| id.value));
+
+    for agent_id in ids.clone() {
+        let action = Action::Drain { agent_id, moves_volumes: false, together_with: ids.clone() };
+        Schedulers::new(global, &master).confirm(&action, false).await?;
+    }
+    Ok(())
+}
+
+fn runs_on(agent: &Agent, machine: &v1::MachineId) -> bool {
+    let info = &agent.agent_info;
+    let has_name = |name: &String| {
+        [info.hostname.as_str(), info.machine_name()]
+            .iter()
+            .any(|own| own.eq_ignore_ascii_case(name))
+    };
+    let has_address =
+        |ip: &String| info.hostname == *ip || agent.pid().contains(&format!("@{ip}:"));
+    machine.hostname.as_ref().is_none_or(has_name) && machine.ip.as_ref().is_none_or(has_address)
 }
 
 async fn current_schedule(global: &Global) -> Result<Schedule, Failure> {

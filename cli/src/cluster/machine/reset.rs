@@ -17,6 +17,7 @@ use super::daemon::Daemon;
 use super::environment::{self, Inherited};
 use super::reset_step::{ResetFlags, Step};
 use super::{admin, systemd};
+use crate::arguments::Global;
 use crate::client::local_machine::DEFAULT_CONFIG_DIR;
 use crate::daemon::SUPERVISOR_VARIABLE;
 use crate::output::failure::{Failure, note, warn};
@@ -52,7 +53,8 @@ pub(crate) struct ResetArguments {
     config_dir: PathBuf,
 }
 
-pub(crate) async fn reset(arguments: ResetArguments) -> Result<(), Failure> {
+pub(crate) async fn reset(global: &Global, mut arguments: ResetArguments) -> Result<(), Failure> {
+    arguments.flags.delete_volumes |= global.consent.delete_data;
     let config = ConfigDir::open_unlocked(&arguments.config_dir)?;
     // A supervisor keeps the lock until its master has left the Raft group.
     if config.lock.supervisor().is_none() {

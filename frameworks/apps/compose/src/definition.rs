@@ -71,10 +71,6 @@ impl ServiceDefinition {
         has_all_ports
     }
 
-    pub(crate) fn routes(&self) -> Vec<Route> {
-        routes_in(&self.json["mezzo"])
-    }
-
     pub(crate) fn service_name(&self) -> Option<&str> {
         self.json["labels"][COMPOSE_SERVICE_LABEL].as_str()
     }

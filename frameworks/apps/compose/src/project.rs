@@ -25,24 +25,6 @@ use crate::{Messages, Routing, Translation, env_file, service, service_images};
 
 const PROJECT_VARIABLE: &str = "COMPOSE_PROJECT_NAME";
 
-/// Names of directories that many repositories have.
-const COMMON_DIRECTORIES: &[&str] = &[
-    "app",
-    "compose",
-    "deploy",
-    "deployment",
-    "docker",
-    "docker-compose",
-    "infra",
-    "ops",
-    "prod",
-    "production",
-    "server",
-    "src",
-    "stack",
-    "staging",
-];
-
 /// The inputs of a translation apart from the file.
 #[derive(Clone, Default)]
 pub struct Options {
@@ -115,8 +97,10 @@ pub fn translate(documents: Vec<Value>, options: &Options) -> Translation {
     let report = &Report::default();
     let documents = Vec::from_iter(documents.into_iter().map(|value| Document::new(value, None)));
     let mut variables = read_variables(options, report);
-    let name =
-        project_name(&documents, options, Scope { variables: &variables, path: "name", report });
+    let chosen =
+        chosen_name(&documents, options, Scope { variables: &variables, path: "name", report });
+    let is_unnamed = chosen.is_none();
+    let name = project_name(chosen, options);
     variables.insert(PROJECT_VARIABLE.to_owned(), name.clone());
 
     let mut loader = Loader::new(&options.directory, report);
@@ -152,7 +136,7 @@ pub fn translate(documents: Vec<Value>, options: &Options) -> Translation {
     options.routing.check_services(&project, report);
     let translation = translate_services(&project, &services);
     let messages = Messages { services: project.services.into_keys().collect(), ..report.finish() };
-    Translation { messages, referenced_files: loader.into_files(), ..translation }
+    Translation { is_unnamed, messages, referenced_files: loader.into_files(), ..translation }
 }
 
 fn translate_services(project: &Project<'_>, services: &Node<'_>) -> Translation {
@@ -267,34 +251,23 @@ fn read_variables(options: &Options, report: &Report) -> Variables {
     env_file::project_variables(directory, env_files, environment, &origin)
 }
 
-/// Chooses the name as Docker does. `--group` takes the place of `--project-name`.
-fn project_name(documents: &[Document], options: &Options, scope: Scope<'_>) -> String {
+/// Returns the name that the user has chosen. `--group` takes the place of `--project-name`.
+fn chosen_name(documents: &[Document], options: &Options, scope: Scope<'_>) -> Option<String> {
     let declared = documents.iter().rev().find_map(|document| document.value["name"].as_str());
     let candidates = [
         options.group.as_ref().map(|group| group.replace('/', "_")),
         scope.variables.get(PROJECT_VARIABLE).cloned(),
         declared.and_then(|name| scope.expand(name)),
     ];
-    let chosen = candidates.into_iter().flatten().find(|name| !name.is_empty());
-
-    let mut name = chosen.unwrap_or_else(|| directory_name(options, scope.report));
-    name.retain(|c| c.is_ascii_alphanumeric() || c == '-' || c == '_');
-    name.trim_start_matches(['-', '_']).to_ascii_lowercase()
+    candidates.into_iter().flatten().find(|name| !name.is_empty())
 }
 
-/// With Docker, two projects of one name meet only on one machine. Here they meet in a whole team.
-fn directory_name(options: &Options, report: &Report) -> String {
-    let name = options.directory.file_name().unwrap_or_default().to_string_lossy();
-    if COMMON_DIRECTORIES.contains(&label(&name).as_str()) {
-        report.warn(
-            "name",
-            format!(
-                "is missing, so a file in another directory named '{name}' would replace this \
-                 project; set `name`. If the project already has data, use `name: {name}`"
-            ),
-        );
-    }
-    name.into_owned()
+/// Completes the name as Docker does.
+fn project_name(chosen: Option<String>, options: &Options) -> String {
+    let directory = options.directory.file_name().unwrap_or_default();
+    let mut name = chosen.unwrap_or_else(|| directory.to_string_lossy().into_owned());
+    name.retain(|c| c.is_ascii_alphanumeric() || c == '-' || c == '_');
+    name.trim_start_matches(['-', '_']).to_ascii_lowercase()
 }
 
 /// A project that has the name of the user's role gets the role's group, and not `/shop/shop`.

@@ -17,6 +17,8 @@ use crate::{
 #[derive(Default)]
 pub struct Translation {
     pub group: PathId,
+    /// True if only the directory gives the project its name.
+    pub is_unnamed: bool,
     /// A definition for each service of the active profiles.
     pub definitions: Vec<ServiceDefinition>,
     /// The images to build before the deployment.
@@ -38,7 +40,7 @@ pub struct Translation {
     pub publication: Publication,
     pub messages: Messages,
     /// The ids of the services of all profiles.
-    pub(crate) ids: BTreeSet<PathId>,
+    pub ids: BTreeSet<PathId>,
     pub(crate) origins: BTreeMap<PathId, Origins>,
     /// The file's text of each constraint, by the scheduler's notation.
     pub(crate) constraints: BTreeMap<String, String>,

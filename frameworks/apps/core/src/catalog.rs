@@ -27,7 +27,7 @@ use handovers::Handovers;
 use history::History;
 pub use routes::Claim;
 use routes::Routes;
-pub(crate) use routes::{NewApps, Verdict};
+pub(crate) use routes::{NewApps, Verdict, covers};
 use usage::Usage;
 
 use crate::context::Context;

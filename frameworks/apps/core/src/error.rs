@@ -2,6 +2,7 @@
 
 use mezzo_apps_model::project::{ReleaseId, Stay};
 use mezzo_apps_model::{Invalid, PathId, Timestamp, VolumeKey};
+use mezzo_harms::Unconfirmed;
 use mezzo_limits::Excess;
 use mezzo_toolkit::master_limits::{ROLE_LIST_BYTES_MAX, ROLES_MAX, SizeError};
 use mezzo_types::TaskId;
@@ -39,9 +40,9 @@ pub enum Error {
         "{release}{} is still running; wait until it ends, or replace it with --force",
         .author.as_ref().map(|author| format!(", by {author},")).unwrap_or_default()
     )]
-    Releasing { release: ReleaseId, author: Option<String> },
-    #[error("this change needs --force once:\n  {}", .0.join("\n  "))]
-    Losses(Vec<String>),
+    Releasing { release: ReleaseId, author: Option<String>, deployments: Vec<DeploymentId> },
+    #[error(transparent)]
+    Unconfirmed(#[from] Unconfirmed),
     #[error(
         "Project '{0}' has no working release before its current state; apply a file, or choose a release from `mezzo app versions {0}` with --to"
     )]

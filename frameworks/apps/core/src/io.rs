@@ -118,10 +118,15 @@ pub enum Change {
     RemoveApp(PathId),
     /// Removes a group with all its content, and destroys the persistent volumes.
     RemoveGroup(PathId),
+    /// Removes an app, or a group without its inner projects. The volumes are kept, unless
+    /// `deletes_data` is set.
+    Remove { id: PathId, deletes_data: bool },
     /// Replaces all instances of these apps, and of the apps in these groups.
     Restart(Vec<PathId>),
     /// Multiplies the instances of each app in a group, and rounds up.
     ScaleGroup(PathId, f64),
+    /// Does the same for the apps that [`Scale`](mezzo_apps_model::api::Scale) describes.
+    ScaleProject(PathId, f64),
     /// Returns to the apps of an earlier version of a group. The settings of groups stay as they
     /// are.
     RevertGroup(PathId, Timestamp),
@@ -157,7 +162,7 @@ pub enum Command {
     Replace { app: PathId, index: u32 },
     /// Destroys the kept volumes of an app, except for contested volumes.
     DeleteKeptVolumes(PathId),
-    /// Destroys volumes of projects that no app mounts. No other request deletes such a volume.
+    /// Destroys volumes of projects that no app mounts.
     DeleteVolumes(Vec<VolumeId>),
     /// Makes rival or replaced volumes current, keeps the other volumes of their names, and
     /// restarts the tasks that mount the names. Only a fresh listing shows which agents are gone.

@@ -8,7 +8,8 @@
 //! | Part | State |
 //! |---|---|
 //! | `catalog` | Definitions of apps and groups, their versions, service ports, routes, and the owners of hosts and TCP ports |
-//! | `plan` | None; turns a change into definitions and their conditions, and chooses the versions of secrets and the digests of images |
+//! | `plan` | None; turns a change into definitions and their conditions, lists its harms, and chooses the versions of secrets and the digests of images |
+//! | `impact` | None; finds the harms of an operator's calls to the master, such as a drain |
 //! | `trial` | None; places the new instances of a plan on the master's list of agents, for a dry run |
 //! | `projects` | The numbered releases of each project, with their ways back |
 //! | `deployments` | The progress of running plans, and their locks on apps |
@@ -51,10 +52,12 @@ mod chronicle;
 mod config;
 mod contest;
 mod context;
+mod data_loss;
 mod deployments;
 mod error;
 mod event;
 mod gang_reservation;
+mod impact;
 mod index;
 mod inspection;
 mod instance;
@@ -101,6 +104,7 @@ pub use config::Config;
 pub use deployments::Deployment;
 pub use error::{Error, Immovable, Irreplaceable, Misfit, RestoreError, Violation, VolumeError};
 pub use event::Event;
+pub use impact::harms_of_removing_secret;
 pub use instance::{ContainerTask, Goal, Health, Instance, InstanceId, Task};
 pub use io::{Batch, Change, Command, Effect, Examination, Input, LaunchCheck, Pull};
 pub use mezzo_toolkit::{AgentProfile, WaitingTask};

@@ -5,6 +5,7 @@ mod basis;
 mod built_images;
 mod carry_over;
 mod draft;
+mod harms;
 mod images;
 mod lost_access;
 mod mount_error;
@@ -13,6 +14,7 @@ mod order;
 mod ownership;
 mod project_return;
 mod release;
+mod removal;
 mod secrets;
 mod validation;
 mod volume_effects;
@@ -22,6 +24,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use mezzo_apps_model::{App, PathId, Timestamp};
+use mezzo_harms::{Confirmation, Harm};
 use mezzo_types::Uuid16;
 use serde::{Deserialize, Serialize};
 
@@ -29,6 +32,7 @@ pub(crate) use basis::Basis;
 pub(crate) use built_images::MissingImage;
 pub(crate) use carry_over::{CarriedService, CarryOver};
 pub(crate) use draft::Draft;
+pub(crate) use harms::{Harms, only_restarts};
 pub(crate) use images::ImageChoice;
 pub use images::{FoundImage, FoundImages, ImageQuery, ImageQuestion};
 pub(crate) use lost_access::{LostAccess, separations};
@@ -36,13 +40,14 @@ use mount_error::MountError;
 pub(crate) use mounts::ProjectMounts;
 pub(crate) use project_return::ProjectReturn;
 pub(crate) use release::ReleasePlan;
+pub(crate) use removal::Removal;
 use secrets::SecretRule;
 pub use secrets::{FoundSecrets, SecretQuery};
 pub(crate) use volume_effects::VolumeEffects;
 
 use crate::catalog::{NewApps, VersionCache};
 use crate::workload::Awaited;
-use crate::{Error, GroupSettings, InstanceId};
+use crate::{Error, GroupSettings, InstanceId, ProjectVolume};
 
 /// The id of a deployment, written as a UUID.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -85,8 +90,11 @@ pub struct Plan {
     pub image_query: ImageQuery,
     /// See [`check_images`](Self::check_images).
     pub(crate) missing_image: Option<MissingImage>,
-    /// One sentence for each loss that the author may not expect, and must accept with force.
-    pub(crate) losses: Vec<String>,
+    /// The effects that the author must confirm. The shell adds the harms that only it can know.
+    pub harms: Vec<Harm>,
+    pub(crate) confirmation: Confirmation,
+    /// Set for a [`Change::Remove`](crate::Change::Remove).
+    pub(crate) removal: Option<Removal>,
     /// `None` if the plan only continues an earlier change.
     pub(crate) release: Option<Arc<ReleasePlan>>,
     /// The requested definitions that use secrets, including unchanged definitions.
@@ -210,7 +218,13 @@ impl Plan {
         self.apps.is_empty()
             && self.groups.is_empty()
             && self.carry_over.volumes.is_empty()
+            && self.deleted_volumes().is_empty()
             && self.numbered_release().is_none()
+    }
+
+    /// Returns the volumes of projects that the plan deletes.
+    pub fn deleted_volumes(&self) -> &[ProjectVolume] {
+        self.removal.as_ref().map_or(&[], |removal| &removal.deleted)
     }
 
     /// Returns the apps that are removed when the release has succeeded.

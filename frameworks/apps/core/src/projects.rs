@@ -85,6 +85,15 @@ impl Projects {
         apps
     }
 
+    /// Returns the other projects in the group of a project.
+    pub fn inner(&self, project: &PathId, catalog: &Catalog) -> Vec<PathId> {
+        if !self.is_project(project) {
+            return Vec::new();
+        }
+        let groups = catalog.groups(project).skip(1).map(|group| group.id.clone());
+        groups.filter(|group| self.is_project(group)).collect()
+    }
+
     pub fn open_release(&self, app: &PathId) -> Option<&Record> {
         self.records.get(self.open.get(app)?).map(Box::as_ref)
     }
@@ -190,6 +199,8 @@ impl Projects {
             kind,
             author,
             message,
+            began_at,
+            origin,
             reaction,
             pruned,
             returns_to,
@@ -197,9 +208,13 @@ impl Projects {
             warnings,
             ..
         } = plan.clone();
-        let number = self.history(project).newest().map_or(1, |last| last.release.number + 1);
+        let last = self.history(project).newest();
+        let number = last.map_or(1, |last| last.release.number + 1);
+
         Record {
             project: project.clone(),
+            began_at,
+            origin: origin.or_else(|| last?.origin.clone()),
             release: Release {
                 number,
                 time,

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use mezzo_apps_model::DeclaredImage;
+use mezzo_apps_model::project::ComposeFile;
+use mezzo_apps_model::{DeclaredImage, Timestamp};
+use mezzo_harms::Confirmation;
 
 use crate::FoundImages;
 
@@ -12,6 +14,10 @@ pub struct Request {
     pub source: Source,
     pub author: Option<String>,
     pub message: Option<String>,
+    pub confirmation: Confirmation,
+    /// The time at which the author's command began, if it has taken long.
+    pub began_at: Option<Timestamp>,
+    pub compose_file: Option<ComposeFile>,
     /// True to keep all apps as they are if the release fails.
     pub pauses_on_failure: bool,
     /// True if the plan is followed by a [trial](crate::Scheduler::try_out). Like the trial, the

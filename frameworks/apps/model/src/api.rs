@@ -19,6 +19,10 @@
 //! | `POST /rebalance/ID` | [`Rebalance`] that has started |
 //! | `POST /replace/ID` with [`Replace`] | [`Plan`] without a deployment |
 //! | `POST /restart` with [`Restart`] | [`Plan`] |
+//! | `POST /scale/GROUP` with [`Scale`] | [`Plan`] |
+//! | `POST /remove/ID` with [`Remove`] | [`Plan`] |
+//! | `POST /impact` with an [`Action`](mezzo_harms::Action) | [`Impact`](mezzo_harms::Impact); changes nothing |
+//! | `GET /versions/ID` | List of [`Version`], newest first |
 //! | `GET /secrets?role=ROLE` | List of [`SecretUse`] |
 //! | `GET /defaults` | [`Defaults`] |
 //! | `GET /unkept-volumes` | [`VolumeAudit`](crate::VolumeAudit) |
@@ -50,7 +54,6 @@
 //! | `GET /image?name=IMAGE` | That image, whose name is `mezzo://ROLE/NAME@sha256:HEX` |
 //! | `POST /image/pin?name=IMAGE` | That image, which now stays without an app |
 //! | `DELETE /image?name=IMAGE[&force=true]` | 204. `force` gives up the rollbacks that need the image |
-//! | `GET /pinned/AGENT_ID` | List of [`PinnedInstance`] on an agent |
 //! | `GET /held` | List of [`Held`] |
 //! | `POST /adopt/ID` with [`Adopt`] | [`Plan`] |
 //! | `DELETE /held/ID` | 204; kills the tasks of an app without a definition |
@@ -79,17 +82,19 @@
 //! | `GET /traefik` | The routes, for the HTTP provider of Traefik 3 |
 //! | `GET /changes` | Server-sent events without content. An event follows every change of these responses |
 //!
-//! Plans and differences contain free text only with the parameter `showValues=true`.
+//! Plans and differences contain free text only with the parameter `showValues=true`. A change that
+//! does [harm](mezzo_harms) gets 409, unless the parameter `confirm` lists each harm or its kind.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
+use mezzo_harms::Harm;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::defaults::DefaultSet;
-use crate::project::{ReleaseId, Stay};
+use crate::project::{ComposeFile, ReleaseId, Stay};
 use crate::{App, AppChange, DeclaredImage, PathId, Seconds, Timestamp};
 
 /// The beginning of all paths of this API.
@@ -148,6 +153,14 @@ pub struct Apply {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, ts(optional))]
     pub saved_images: Option<Vec<DeclaredImage>>,
+    /// The [`Plan::planned_at`] of the command's first dry run. Overwriting a release that has
+    /// begun later is a harm.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, ts(skip))]
+    pub began_at: Option<Timestamp>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, ts(skip))]
+    pub compose_file: Option<ComposeFile>,
 }
 
 /// The treatment of existing apps.
@@ -213,6 +226,43 @@ pub struct Restart {
     pub force: bool,
     /// True to return the plan without changing anything.
     pub dry_run: bool,
+}
+
+/// A request to multiply the instances of a project's apps. It leaves out jobs and inner projects.
+/// Unless the factor is 0, it also leaves out the apps that have data or choose their own number.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+pub struct Scale {
+    pub factor: f64,
+    /// True to replace running deployments of the same apps.
+    #[serde(default)]
+    pub force: bool,
+    /// True to return the plan without changing anything.
+    #[serde(default)]
+    pub dry_run: bool,
+}
+
+/// A request to remove an app, a job, or a project without its inner projects.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+#[serde(default, deny_unknown_fields, rename_all = "camelCase")]
+pub struct Remove {
+    /// True to delete the volumes that no remaining app mounts.
+    pub delete_data: bool,
+    /// True to confirm the harms that force implies. Running deployments end in any case.
+    pub force: bool,
+    /// True to return the plan without changing anything.
+    pub dry_run: bool,
+}
+
+/// A stored version of an app.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub struct Version {
+    pub version: Timestamp,
+    /// True if the version's release has failed, or was undone before it had worked.
+    pub failed: bool,
 }
 
 /// A request to run a command once, with the definition of an app.
@@ -398,6 +448,14 @@ pub struct Plan {
     /// One sentence for each effect that the changed fields do not show.
     #[serde(default)]
     pub effects: Vec<String>,
+    /// The effects that need a confirmation.
+    #[serde(default)]
+    #[cfg_attr(test, ts(type = "import(\"./harms\").Harm[]"))]
+    pub harms: Vec<Harm>,
+    /// For a dry run, the scheduler's time; see [`Apply::began_at`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, ts(skip))]
+    pub planned_at: Option<Timestamp>,
     /// The role of each app of the request.
     #[serde(default)]
     #[cfg_attr(test, ts(as = "Option<_>", optional))]
@@ -468,6 +526,34 @@ pub struct Volume {
     /// The apps and jobs that mount the volume.
     pub users: Vec<PathId>,
     pub state: VolumeState,
+}
+
+impl Volume {
+    /// Returns whether another volume of `all` has taken this one's place, or still has its data.
+    pub fn is_superseded(&self, all: &[Volume]) -> bool {
+        match self.state {
+            VolumeState::Replaced | VolumeState::Incoming => true,
+            VolumeState::Used | VolumeState::Idle | VolumeState::Contested => false,
+            // A move leaves the volume of an instance in this state.
+            VolumeState::Kept => all.iter().any(|other| {
+                matches!(other.state, VolumeState::Used | VolumeState::Idle)
+                    && (&other.app, &other.name, other.index) == (&self.app, &self.name, self.index)
+            }),
+        }
+    }
+
+    /// Returns the index of the instance, unless all instances share the volume.
+    pub fn replica(&self) -> Option<u32> {
+        (self.per_replica || !self.of_project).then_some(self.index)
+    }
+
+    /// Returns `data`, or `data[1]` for the volume of a replica.
+    pub fn shown_name(&self) -> String {
+        match self.replica() {
+            Some(index) => format!("{}[{index}]", self.name),
+            None => self.name.clone(),
+        }
+    }
 }
 
 /// The state of a [`Volume`].
@@ -656,16 +742,6 @@ impl SilentAgent {
     /// Maximum number of agents in an [`AppStatus`], which keeps a page of apps small when a rack
     /// fails.
     pub const MAX_LISTED: usize = 3;
-}
-
-/// An instance that a drain stops without starting it on another agent.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(ts_rs::TS))]
-pub struct PinnedInstance {
-    pub app: PathId,
-    pub index: u32,
-    /// A clause such as "its persistent volume is on this agent".
-    pub reason: String,
 }
 
 /// A part of the list of apps and jobs, ordered by id.

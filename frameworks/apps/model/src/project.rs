@@ -2,7 +2,7 @@
 //!
 //! A *project* is the innermost group that holds all apps of an applied file.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
@@ -11,6 +11,8 @@ use crate::{PathId, Timestamp};
 
 /// Maximum size of a release's message.
 pub const MESSAGE_BYTES_MAX: usize = 500;
+/// Maximum size of an [`Origin`], which each release stores. It fits Linux's longest path.
+pub const ORIGIN_BYTES_MAX: usize = 8192;
 
 /// A project with its stored releases, newest first.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -37,6 +39,61 @@ impl Project {
     /// Returns the release with this number, if it is still stored.
     pub fn release(&self, number: u64) -> Option<&Release> {
         self.releases.iter().find(|release| release.number == number)
+    }
+}
+
+/// The facts about a Compose file from which the scheduler sees that it may be another project.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields, rename_all = "camelCase")]
+pub struct ComposeFile {
+    /// The ids of the services of all profiles.
+    pub services: BTreeSet<PathId>,
+    /// True if only the file's directory gives the project its name.
+    pub is_unnamed: bool,
+    /// `None` if the client could not find it out.
+    pub origin: Option<Origin>,
+}
+
+/// The place from which a file was applied.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Origin {
+    /// The host and the path of the Git remote `origin`, such as `example.org/ann/shop`.
+    pub remote: Option<String>,
+    /// The first commit of the repository. A shallow clone lacks it.
+    pub root_commit: Option<String>,
+    /// The directory within the repository; empty at its top, and without Git.
+    pub path: String,
+    /// The absolute directory on the author's computer.
+    pub directory: String,
+}
+
+impl Origin {
+    /// Returns whether two origins are different places. Clones of one repository are the same
+    /// place, and so is a directory before and after `git init`.
+    pub fn differs_from(&self, other: &Origin) -> bool {
+        let remotes = self.remote.as_ref().zip(other.remote.as_ref());
+        let roots = self.root_commit.as_ref().zip(other.root_commit.as_ref());
+        match remotes.or(roots) {
+            Some((own, theirs)) => own != theirs || self.path != other.path,
+            None => self.directory != other.directory,
+        }
+    }
+
+    pub fn bytes(&self) -> usize {
+        let texts =
+            self.remote.iter().chain(&self.root_commit).chain([&self.path, &self.directory]);
+        texts.map(String::len).sum()
+    }
+}
+
+impl fmt::Display for Origin {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match (&self.remote, self.path.as_str()) {
+            (None, _) => formatter.write_str(&self.directory),
+            (Some(remote), "") => formatter.write_str(remote),
+            (Some(remote), path) => write!(formatter, "{path} in {remote}"),
+        }
     }
 }
 
@@ -125,6 +182,12 @@ pub enum Outcome {
     Failed,
     /// A later change has overtaken the release.
     Replaced,
+}
+
+impl Outcome {
+    pub fn is_failure(self) -> bool {
+        matches!(self, Outcome::Failed | Outcome::Returned | Outcome::PartlyReturned)
+    }
 }
 
 /// The reason why an app keeps its release although its project returns.

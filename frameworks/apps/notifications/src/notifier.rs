@@ -11,9 +11,7 @@ use crate::api::TargetStatus;
 use crate::outbox::Outbox;
 use crate::records::{NETWORKS_KEY, PROGRESS_PREFIX, SETTINGS_PREFIX, progress_key, settings_key};
 use crate::target::Target;
-use crate::{
-    AllowedNetworks, Records, Request, Rights, Round, Settings, TargetError, TargetId, Ticket,
-};
+use crate::{AllowedNetworks, Records, Request, Round, Settings, TargetError, TargetId, Ticket};
 
 /// Maximum number of targets. It bounds the connections, and the work for each new entry.
 const TARGETS_MAX: usize = 500;
@@ -116,23 +114,14 @@ impl Notifier {
     ///
     /// # Errors
     /// The target does not exist, is suspended, or gets too many tests.
-    pub fn test(
-        &mut self,
-        now: Now,
-        id: &TargetId,
-        rights: &dyn Rights,
-    ) -> Result<Request, TargetError> {
-        self.targets.get_mut(id).ok_or_else(|| TargetError::Unknown(id.clone()))?.test(now, rights)
+    pub fn test(&mut self, now: Now, id: &TargetId) -> Result<Request, TargetError> {
+        self.targets.get_mut(id).ok_or_else(|| TargetError::Unknown(id.clone()))?.test(now)
     }
 
     /// Describes the targets that `is_selected` accepts.
-    pub fn statuses(
-        &self,
-        rights: &dyn Rights,
-        is_selected: impl Fn(&TargetId) -> bool,
-    ) -> Vec<TargetStatus> {
+    pub fn statuses(&self, is_selected: impl Fn(&TargetId) -> bool) -> Vec<TargetStatus> {
         let selected = self.targets.iter().filter(|(id, _)| is_selected(id));
-        selected.map(|(_, target)| target.status(rights, &self.records)).collect()
+        selected.map(|(_, target)| target.status(&self.records)).collect()
     }
 
     pub fn networks(&self) -> &AllowedNetworks {

@@ -45,6 +45,9 @@ pub struct Settings {
     heartbeat: Option<String>,
     template: Option<String>,
     author: Option<String>,
+    /// True if the target gets only the entries that its author may view.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_restricted: bool,
 }
 
 impl Settings {
@@ -54,7 +57,7 @@ impl Settings {
     /// A text is too long, or the template fails for a sample.
     pub fn new(id: &TargetId, new: NewTarget, author: Option<String>) -> Result<Self, TargetError> {
         let NewTarget { url, on, heartbeat, template } = new;
-        let settings = Self { url, on, heartbeat, template, author };
+        let settings = Self { url, on, heartbeat, template, author, is_restricted: false };
 
         let source = settings.template.as_deref();
         for (field, text) in settings.urls().chain(source.map(|text| ("template", text))) {
@@ -68,16 +71,23 @@ impl Settings {
         Ok(settings)
     }
 
+    /// Keeps a target from giving its author more than the author may view.
+    pub fn restrict_to_author(&mut self) {
+        self.is_restricted = true;
+    }
+
     /// Returns the URLs, each after its name in error messages.
     pub fn urls(&self) -> impl Iterator<Item = (&'static str, &str)> {
         let heartbeat = self.heartbeat.as_deref().map(|url| ("heartbeat's URL", url));
         [("webhook's URL", self.url.as_str())].into_iter().chain(heartbeat)
     }
 
+    /// The entries of the target's owner do not depend on the author, who may leave.
     fn selects(&self, id: &TargetId, entry: &Entry, rights: &dyn Rights) -> bool {
+        let is_owned = !self.is_restricted && id.owns(&entry.subject);
         (id.role().is_none() || id.role() == entry.role.as_deref())
             && (self.on == Selection::All || entry.problem.is_some())
-            && rights.may_view(self.author.as_deref(), entry)
+            && (is_owned || rights.may_view(self.author.as_deref(), entry))
     }
 }
 
@@ -86,6 +96,8 @@ pub(crate) struct Target {
     generation: u64,
     /// `None` while the record is unreadable.
     settings: Option<Settings>,
+    /// True if the target is restricted to an author who has lost the permission for it.
+    has_lost_author: bool,
     outbox: Outbox,
     /// Not stored, so that an idle cluster writes nothing.
     heartbeats: DeliveryStatus,
@@ -99,6 +111,7 @@ impl Target {
             id,
             generation,
             settings,
+            has_lost_author: false,
             outbox,
             heartbeats: DeliveryStatus::default(),
             next_heartbeat_ns: 0,
@@ -129,11 +142,13 @@ impl Target {
 
     /// Adds the requests that are due, and returns the time at which to call again.
     pub fn advance(&mut self, round: &Round<'_>, requests: &mut Vec<Request>) -> Option<u64> {
-        if self.usable_settings(round.rights).is_err() {
+        self.has_lost_author = self.settings.as_ref().is_some_and(|settings| {
+            settings.is_restricted && !round.rights.may_manage(settings.author.as_deref(), &self.id)
+        });
+        let Some(settings) = self.settings.as_ref().filter(|_| !self.has_lost_author) else {
             // The cursor stays, so a target that is repaired gets the news that it has missed.
             return Some(round.now.plus(HEARTBEAT_INTERVAL));
-        }
-        let settings = self.settings.as_ref()?;
+        };
 
         let is_wanted = |entry: &Entry| settings.selects(&self.id, entry, round.rights);
         if let Some(news) = self.outbox.start(round.now, round.journal, is_wanted) {
@@ -157,11 +172,11 @@ impl Target {
         self.outbox.deadline(round.journal).into_iter().chain(next_heartbeat).min()
     }
 
-    pub fn test(&mut self, now: Now, rights: &dyn Rights) -> Result<Request, TargetError> {
+    pub fn test(&mut self, now: Now) -> Result<Request, TargetError> {
         if !self.tests.try_take(now.mono_ns, TEST_RATE, 1) {
             return Err(TargetError::TooManyTests);
         }
-        let url = &self.usable_settings(rights)?.url;
+        let url = &self.settings.as_ref().ok_or(TargetError::Unreadable)?.url;
         Ok(self.request(Purpose::Test, url, Some(Message::sample(&self.id, now))))
     }
 
@@ -176,9 +191,10 @@ impl Target {
         }
     }
 
-    pub fn status(&self, rights: &dyn Rights, records: &Records) -> TargetStatus {
-        let suspension = self.usable_settings(rights).err().map(|error| error.to_string());
+    pub fn status(&self, records: &Records) -> TargetStatus {
+        let suspension = self.is_unreadable().then(|| TargetError::Unreadable.to_string());
         let problem = suspension
+            .or_else(|| self.has_lost_author.then(|| TargetError::AuthorDenied.to_string()))
             .or_else(|| records.problem(&self.id))
             .or_else(|| self.outbox.status().problem("messages"))
             .or_else(|| self.heartbeats.problem("heartbeats"));
@@ -195,14 +211,6 @@ impl Target {
             heartbeat: has_heartbeat.then(|| self.heartbeats.clone()),
             problem,
         }
-    }
-
-    fn usable_settings(&self, rights: &dyn Rights) -> Result<&Settings, TargetError> {
-        let settings = self.settings.as_ref().ok_or(TargetError::Unreadable)?;
-        if !rights.may_manage(settings.author.as_deref(), &self.id) {
-            return Err(TargetError::AuthorDenied);
-        }
-        Ok(settings)
     }
 
     fn request(&self, purpose: Purpose, url: &str, message: Option<Message>) -> Request {

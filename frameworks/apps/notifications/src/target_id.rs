@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use mezzo_journal::{Subject, SubjectKind};
 use mezzo_types::{top_level_role, validate_role};
 
 use crate::TargetError;
@@ -38,6 +39,13 @@ impl TargetId {
 
     pub fn name(&self) -> &str {
         &self.name
+    }
+
+    /// Returns whether a subject of the target's role is a service, or lies in the role's group.
+    pub(crate) fn owns(&self, subject: &Subject) -> bool {
+        self.role().is_none_or(|role| {
+            subject.kind == SubjectKind::Service || subject.name.split('/').nth(1) == Some(role)
+        })
     }
 
     /// Returns `ROLE/NAME`, or `NAME` for a target of the cluster.

@@ -25,7 +25,7 @@ impl Rights for Authors {
     }
 
     fn may_view(&self, _: Option<&str>, entry: &Entry) -> bool {
-        entry.subject.name != HIDDEN
+        !self.are_removed && entry.subject.name != HIDDEN
     }
 }
 
@@ -118,6 +118,6 @@ impl World {
     }
 
     fn problem(&self) -> Option<String> {
-        self.notifier.statuses(&self.authors, |_| true).remove(0).problem
+        self.notifier.statuses(|_| true).remove(0).problem
     }
 }

@@ -13,6 +13,7 @@ use mezzo_apps_model::backup::{
 };
 use mezzo_apps_model::{Invalid, PathId};
 use mezzo_authorization::Action;
+use mezzo_harms::{Harm, HarmKind};
 use mezzo_health::backups::{State as BackupState, remedy};
 
 use super::{ApiError, Call, Permissions, Reply, changes, response};
@@ -55,6 +56,12 @@ pub(super) fn forget(state: &mut State, call: &mut Call) -> Reply {
     let owner = request.repository.owner().and_then(|owner| owner.parse::<PathId>().ok());
     let owner = owner.ok_or_else(|| Invalid::at("/repository", "must name a project or app"))?;
     check_manage_name(state, call, &owner)?;
+
+    let harms = request.ids.iter().map(|id| {
+        let message = format!("the snapshot {id} of {owner} is deleted");
+        Harm::new(HarmKind::DataLoss, &owner, message).implied_by_force()
+    });
+    call.check_harms(&Vec::from_iter(harms))?;
     start(state, call, OperationRequest::Forget(request))
 }
 

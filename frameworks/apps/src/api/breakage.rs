@@ -1,11 +1,11 @@
-//! Changes that would break a working HTTPS site as a side effect, now or later. They need force.
-//! Removing all routes of a host is no such change, because it asks for the end of the site.
+//! Changes that would break a working HTTPS site as a side effect, now or later.
 
 use std::collections::BTreeSet;
 
 use mezzo_apps_certificates::Obstacle;
 use mezzo_apps_core::Plan;
 use mezzo_apps_model::{Route, RouteProtocol, Timestamp};
+use mezzo_harms::{Harm, HarmKind};
 
 use super::ApiError;
 use super::certificates::Loaded;
@@ -28,7 +28,16 @@ pub(crate) enum Breakage {
     Uncovered { host: String, secret: String },
 }
 
-/// Refuses a plan that does [harm](of_plan). A running deployment can always be undone.
+impl Breakage {
+    pub(super) fn harm(&self) -> Harm {
+        let (Self::Downgrade { host }
+        | Self::NoRenewal { host, .. }
+        | Self::Uncovered { host, .. }) = self;
+        Harm::new(HarmKind::Downtime, host, self.to_string()).implied_by_force()
+    }
+}
+
+/// Refuses a plan from `/v2` that does [harm](of_plan). A running deployment can always be undone.
 pub(super) fn check(state: &State, plan: &Plan, loaded: &Loaded) -> Result<(), ApiError> {
     let breakages = if plan.is_rollback() { Vec::new() } else { of_plan(state, plan, loaded) };
     match breakages.into_iter().next() {

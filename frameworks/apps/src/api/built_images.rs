@@ -140,7 +140,7 @@ pub(super) async fn keep(
 }
 
 /// Gives the core the master's current list of agents. Without an answer, the last list stays.
-async fn update_agents(leader: &Handle) -> Result<(), DispatchError> {
+pub(super) async fn update_agents(leader: &Handle) -> Result<(), DispatchError> {
     let directory = leader.read(|state| Arc::clone(&state.directory)).await?;
     if let Err(error) = directory.refresh(&leader.master).await {
         tracing::warn!(error = %chain(&error), "could not list the agents");

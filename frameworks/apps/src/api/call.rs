@@ -14,6 +14,7 @@ use mezzo_apps_core::{Command, Error, Listing, Request};
 use mezzo_apps_model::{App, Invalid, PathId};
 use mezzo_authorization::Action;
 use mezzo_free_text::Values;
+use mezzo_harms::{Confirmation, Harm};
 use mezzo_http_server::{
     BodyError, BufferedBody, Charge, Confidential, query_value, query_values, read_body,
 };
@@ -23,6 +24,7 @@ use serde_json::Value;
 use super::certificates::Loaded;
 use super::secrets::Lookup;
 use super::table::Captures;
+use super::unkept_volumes::Declarations;
 use super::{ApiError, Permissions};
 use crate::leader::State;
 use crate::listings::ListingError;
@@ -47,6 +49,7 @@ pub(super) struct Call {
     pub(super) request: Request,
     pub(super) secrets: Option<Lookup>,
     pub(super) certificates: Loaded,
+    pub(super) declared_images: Option<Declarations>,
     pub(super) account: Option<Account>,
     pub(super) listing: Option<Result<Arc<Listing>, ListingError>>,
     /// The apps that the handler has changed, for the audit log.
@@ -71,7 +74,7 @@ impl Call {
             && !accepted.contains("json")
             && !accepted.contains("*/*");
 
-        Self {
+        let mut call = Self {
             request: Request { author: caller.name().map(str::to_owned), ..Request::default() },
             caller,
             ip,
@@ -81,6 +84,7 @@ impl Call {
             is_confidential: Confidential::marks(&head.extensions),
             secrets: None,
             certificates: Loaded::new(),
+            declared_images: None,
             account: None,
             listing: None,
             changed_apps: BTreeSet::new(),
@@ -88,7 +92,20 @@ impl Call {
             body: None,
             text: None,
             _memory: Charge::default(),
-        }
+        };
+        let confirmed = call.parameters("confirm").join(",");
+        call.request.confirmation = Confirmation::parse(&confirmed).forced(call.flag("force"));
+        call
+    }
+
+    /// Gives the field `force` of a body the effect on harms that the parameter has.
+    pub(super) fn set_force(&mut self, force: bool) {
+        self.request.confirmation = std::mem::take(&mut self.request.confirmation).forced(force);
+    }
+
+    /// Refuses the harms that the request does not confirm.
+    pub(super) fn check_harms(&self, harms: &[Harm]) -> Result<(), Error> {
+        Ok(self.request.confirmation.check(harms)?)
     }
 
     pub(super) async fn read_body(
@@ -130,7 +147,8 @@ impl Call {
 
     /// Carries out a command in the caller's name.
     pub(super) fn execute(&self, state: &mut State, command: Command) -> Result<(), Error> {
-        let apps = state.core.execute(state.now(), command, self.caller.name())?;
+        let confirmation = &self.request.confirmation;
+        let apps = state.core.execute(state.now(), command, self.caller.name(), confirmation)?;
         state.changed_apps.extend(apps);
         Ok(())
     }

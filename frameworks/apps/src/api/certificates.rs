@@ -58,9 +58,9 @@ pub(super) fn reload(state: &mut State, call: &mut Call) -> Reply {
     let ids = BTreeSet::from([id]);
     check_room(state, &ids)?;
     check_secrets(call, ids, &hosts)?;
-    if !call.flag("force") {
-        breakage::check(state, &Plan::default(), &call.certificates)?;
-    }
+    let breakages = breakage::of_plan(state, &Plan::default(), &call.certificates);
+    call.check_harms(&Vec::from_iter(breakages.iter().map(breakage::Breakage::harm)))?;
+
     if !call.flag("dryRun") {
         accept(state, call);
     }
@@ -114,7 +114,11 @@ pub(super) fn check_plan(
     check_secrets(call, to_load, &hosts)?;
 
     let breakages = breakage::of_plan(state, plan, &call.certificates);
-    plan.warnings.extend(breakages.iter().take(WARNINGS_MAX).map(ToString::to_string));
+    if plan.is_native && !plan.is_rollback() {
+        plan.harms.extend(breakages.iter().map(breakage::Breakage::harm));
+    } else {
+        plan.warnings.extend(breakages.iter().take(WARNINGS_MAX).map(ToString::to_string));
+    }
 
     for (host, _) in hosts {
         without_secret.remove(host);

@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use mezzo_access::Caller;
-use mezzo_apps_core::{Change, Deployment, Plan};
+use mezzo_apps_core::{Change, Deployment, Error, Plan};
 use mezzo_apps_model::{App, Invalid, Parser, PathId, Stored};
 use mezzo_authorization::{Action, Object};
 use mezzo_telemetry::chain;
 
-use super::{ApiError, Call, Permissions, breakage, certificates, secrets};
+use super::{ApiError, Call, Permissions, breakage, certificates, secrets, unkept_volumes};
 use crate::leader::State;
 use crate::view::Notification;
 
@@ -22,7 +22,7 @@ const LOGGED_APPS_MAX: usize = 10;
 pub(super) struct Force {
     /// True if the change replaces the running deployments of its apps. Some requests imply this.
     pub replaces_deployments: bool,
-    /// True if the change may break an HTTPS site. Only the caller can allow this.
+    /// True if a change from `/v2` may break an HTTPS site. Only the caller can allow this.
     pub breaks_sites: bool,
 }
 
@@ -122,6 +122,7 @@ pub(super) fn plan_with_secrets(
     }
     secrets::pin(call, &mut plan, pending)?;
     certificates::check_plan(state, call, &mut plan, restores)?;
+    unkept_volumes::add_harms(state, call, &mut plan)?;
     Ok(plan)
 }
 
@@ -268,7 +269,7 @@ pub(super) fn start(
     plan: Plan,
     force: Force,
 ) -> Result<Arc<Plan>, ApiError> {
-    if !force.breaks_sites {
+    if !force.breaks_sites && !plan.is_native {
         breakage::check(state, &plan, &call.certificates)?;
     }
     if force.replaces_deployments || plan.is_rollback() || plan.is_native {
@@ -299,6 +300,8 @@ pub(super) fn start(
             state.events.push(Notification::GroupChanged { group_id, version });
             Ok(plan)
         }
+        // The client repeats the request with the user's answer, or at its turn.
+        Err(error @ (Error::Unconfirmed(_) | Error::Releasing { .. })) => Err(error.into()),
         Err(error) => {
             let reason = error.to_string();
             state.events.push(Notification::GroupChangeFailed { group_id, version, reason });

@@ -8,6 +8,7 @@ use http::StatusCode;
 use http::header::ALLOW;
 use mezzo_apps_certificates::{Harm, NothingToReissue, Obstacle, SecretId, SettingsError};
 use mezzo_apps_core::{DomainError, Error, ImageError, ImageQuery, OperationError, SecretQuery};
+use mezzo_apps_model::project::ReleaseId;
 use mezzo_apps_model::{Detail, Invalid, PathId, TimestampError};
 use mezzo_apps_notifications::TargetError;
 use mezzo_authorization::AccessDenied;
@@ -20,6 +21,7 @@ use super::breakage::Breakage;
 use super::response;
 use super::secrets::LookupError;
 use super::selector::SelectorError;
+use super::unkept_volumes::DeclarationQuery;
 use crate::notifications::WebhookError;
 use crate::tls::{AcmeError, LoadError, Registration};
 use crate::view::DeploymentRef;
@@ -77,6 +79,9 @@ pub(crate) enum ApiError {
     SecretsNeeded(SecretQuery),
     #[error("could not use the stored secrets, so nothing was changed: {0}")]
     Secrets(Arc<LookupError>),
+    /// Never reaches the client.
+    #[error("the images are not inspected yet")]
+    DeclarationsNeeded(DeclarationQuery),
     /// Never reaches the client.
     #[error("the agents are not listed yet")]
     ListingNeeded,
@@ -154,6 +159,7 @@ impl ApiError {
             Self::Recovering
             | Self::ImagesNeeded(_)
             | Self::SecretsNeeded(_)
+            | Self::DeclarationsNeeded(_)
             | Self::ListingNeeded
             | Self::NoListing(_)
             | Self::Secrets(_) => StatusCode::SERVICE_UNAVAILABLE,
@@ -211,7 +217,7 @@ fn core_status(error: &Error) -> StatusCode {
         | Error::NothingToRollBack(_)
         | Error::RollingBack(_)
         | Error::Releasing { .. }
-        | Error::Losses(_)
+        | Error::Unconfirmed(_)
         | Error::NoEarlierRelease(_)
         | Error::UnknownRelease(_)
         | Error::UnprovenRelease(_)
@@ -264,6 +270,10 @@ enum ErrorBody<'a> {
     Invalid { message: &'static str, details: &'a [Detail] },
     /// Running deployments have locked an app.
     Locked { message: String, deployments: Vec<DeploymentRef> },
+    /// A numbered release of the project is still running, in these deployments.
+    Releasing { message: String, release: &'a ReleaseId, deployments: Vec<DeploymentRef> },
+    /// The request does not confirm these harms.
+    Harmful { message: String, harms: &'a [mezzo_harms::Harm] },
     /// All other errors.
     Plain { message: String },
 }
@@ -278,6 +288,14 @@ impl<'a> ErrorBody<'a> {
                 message: error.to_string(),
                 deployments: ids.iter().copied().map(DeploymentRef::new).collect(),
             },
+            ApiError::Core(Error::Releasing { release, deployments, .. }) => Self::Releasing {
+                message: error.to_string(),
+                release,
+                deployments: deployments.iter().copied().map(DeploymentRef::new).collect(),
+            },
+            ApiError::Core(Error::Unconfirmed(unconfirmed)) => {
+                Self::Harmful { message: error.to_string(), harms: &unconfirmed.0 }
+            }
             _ => Self::Plain { message: error.to_string() },
         }
     }

@@ -7,7 +7,7 @@ use axum::response::IntoResponse;
 use http::StatusCode;
 use mezzo_apps_core::{Change, Command, DeploymentId, Error, Plan, Source, Transition};
 use mezzo_apps_model::api::{
-    self, AppPage, AppStatus, Apply, ApplyMode, Replace, Restart, Rollback,
+    self, AppPage, AppStatus, Apply, ApplyMode, Replace, Restart, Rollback, Scale,
 };
 use mezzo_apps_model::{App, AppChange, ChangeKind, Invalid, PathId};
 use mezzo_free_text::Values;
@@ -31,6 +31,8 @@ pub(super) fn apply(state: &mut State, call: &mut Call) -> Reply {
         pause_on_failure,
         must_start,
         saved_images,
+        began_at,
+        compose_file,
         ..
     } = serde_json::from_value(call.take_body()?)?;
     if !dry_run {
@@ -44,6 +46,9 @@ pub(super) fn apply(state: &mut State, call: &mut Call) -> Reply {
     call.request.must_start = must_start;
     call.request.saved_images = saved_images;
     call.request.allows_unbuilt_images = dry_run;
+    call.request.began_at = began_at;
+    call.request.compose_file = compose_file;
+    call.set_force(force);
 
     // Report a missing or existing app first, because it can cause misleading errors in the parser.
     if mode != ApplyMode::Replace
@@ -75,6 +80,7 @@ pub(super) fn roll_back(state: &mut State, call: &mut Call) -> Reply {
         serde_json::from_value(call.take_body()?)?;
     call.request.source = Source::Command;
     call.request.message = message;
+    call.set_force(force);
 
     let id = call.id()?;
     let is_project = check_manage_app_or_group(state, call, &id)?;
@@ -102,11 +108,23 @@ pub(super) fn restart(state: &mut State, call: &mut Call) -> Reply {
     call.request.source = Source::Command;
     call.request.message = message;
     call.request.pull = pull;
+    call.set_force(force);
 
     for id in &apps {
         check_manage_app_or_group(state, call, id)?;
     }
     let plan = changes::plan(state, call, Change::Restart(Vec::from_iter(apps)))?;
+    let ids = Vec::from_iter(plan.apps.keys().cloned());
+    deploy(state, call, plan, ids, force, dry_run)
+}
+
+pub(super) fn scale(state: &mut State, call: &mut Call) -> Reply {
+    let Scale { factor, force, dry_run } = serde_json::from_value(call.take_body()?)?;
+    call.request.source = Source::Command;
+
+    let id = call.id()?;
+    check_manage_app_or_group(state, call, &id)?;
+    let plan = changes::plan(state, call, Change::ScaleProject(id, factor))?;
     let ids = Vec::from_iter(plan.apps.keys().cloned());
     deploy(state, call, plan, ids, force, dry_run)
 }
@@ -130,7 +148,7 @@ fn check_manage_app_or_group(state: &State, call: &Call, id: &PathId) -> Result<
 
 /// Describes the effects of a plan on the apps of the request, and starts the plan unless this is a
 /// dry run.
-fn deploy(
+pub(super) fn deploy(
     state: &mut State,
     call: &Call,
     plan: Plan,
@@ -154,6 +172,8 @@ fn deploy(
         deployment_id: None,
         changes: ids.into_iter().map(|id| describe(&plan, id, call.requested_values())).collect(),
         effects: state.core.effects(&plan, force),
+        harms: plan.harms.clone(),
+        planned_at: dry_run.then_some(plan.version),
     };
 
     if !dry_run && !plan.is_empty() {
@@ -319,15 +339,16 @@ pub(super) fn replace(state: &mut State, call: &mut Call) -> Reply {
     }
 
     let effects = state.core.effects_of_replacing(&app.id, index)?;
+    let command = Command::Replace { app: app.id.clone(), index };
+    let harms = state.core.harms_of(&command)?;
     if !dry_run {
-        call.execute(state, Command::Replace { app: app.id.clone(), index })?;
+        call.execute(state, command)?;
     }
-    Ok(response::json(&api::Plan { effects, ..api::Plan::default() }))
+    Ok(response::json(&api::Plan { effects, harms, ..api::Plan::default() }))
 }
 
-pub(super) fn pinned(state: &State, call: &Call) -> Reply {
-    let pinned = state.core.pinned(&call.item().into());
-    Ok(response::array(pinned.into_iter().filter(|instance| call.caller.may_view(&instance.app))))
+pub(super) fn versions(state: &State, call: &Call) -> Reply {
+    Ok(response::json(&state.core.versions(&call.visible_app(state)?.id)))
 }
 
 pub(super) fn runs(state: &State, call: &Call) -> Reply {

@@ -9,8 +9,10 @@ use http::{HeaderMap, StatusCode};
 use mezzo_access::{Caller, Principal};
 use mezzo_apps_notifications::api::NewTarget;
 use mezzo_apps_notifications::{Rights, Settings, TargetError, TargetId};
-use mezzo_authorization::{AccessDenied, Action};
+use mezzo_authorization::{AccessDenied, Action, Object};
+use mezzo_harms::{Harm, HarmKind};
 use mezzo_journal::Entry;
+use mezzo_types::service_role;
 
 use super::{ApiError, Call, Permissions, Reply, response};
 use crate::leader::{Handle, State};
@@ -38,6 +40,18 @@ fn check(caller: &Caller, action: Action, target: &TargetId) -> Result<(), Acces
     }
 }
 
+/// Returns whether the caller may view each entry that belongs to the target's role or cluster.
+fn may_view_all_of_owner(caller: &Caller, target: &TargetId) -> bool {
+    let may_view_services = match target.role() {
+        Some(role) => {
+            let role = service_role(role, "any");
+            caller.check_on(Action::ViewServices, Object::new("any", &role)).is_ok()
+        }
+        None => caller.may_all(Action::ViewServices),
+    };
+    may_view_services && check(caller, Action::ViewApps, target).is_ok()
+}
+
 /// Returns the target in the request, if the caller may change it.
 fn managed_target(call: &Call) -> Result<TargetId, ApiError> {
     let role = call.parameter("role");
@@ -52,7 +66,7 @@ fn managed_target(call: &Call) -> Result<TargetId, ApiError> {
 
 pub(super) fn list(state: &State, call: &Call) -> Reply {
     let is_visible = |id: &TargetId| check(&call.caller, Action::ViewApps, id).is_ok();
-    Ok(response::json(&state.notifier.statuses(&*state.node, is_visible)))
+    Ok(response::json(&state.notifier.statuses(is_visible)))
 }
 
 /// Resolves the URLs and tries the template before it enters the leader's loop.
@@ -68,7 +82,10 @@ pub(super) async fn add(
     // Serde's message would quote a misplaced URL.
     let new: NewTarget =
         serde_json::from_value(call.take_body()?).map_err(|_| ApiError::TargetFields)?;
-    let settings = Settings::new(&id, new, call.caller.principal())?;
+    let mut settings = Settings::new(&id, new, call.caller.principal())?;
+    if !may_view_all_of_owner(&call.caller, &id) {
+        settings.restrict_to_author();
+    }
 
     let networks = leader.read(|state| state.notifier.networks().clone()).await?;
     for (field, url) in settings.urls() {
@@ -88,14 +105,21 @@ pub(super) async fn add(
 
     // Only the status after the round shows whether the masters could encrypt the record.
     let reading = leader.read(move |state| {
-        let status = state.notifier.statuses(&*state.node, |other| *other == id).pop();
+        let status = state.notifier.statuses(|other| *other == id).pop();
         status.ok_or(TargetError::Unknown(id))
     });
     Ok(response::json(&reading.await??))
 }
 
 pub(super) fn remove(state: &mut State, call: &mut Call) -> Reply {
-    state.notifier.remove(&managed_target(call)?)?;
+    let id = managed_target(call)?;
+    if state.notifier.contains(&id) {
+        let harm =
+            Harm::new(HarmKind::LostProtection, id.name(), format!("{id} gets no more messages"));
+        call.check_harms(&[harm.requested_if(true)])?;
+    }
+
+    state.notifier.remove(&id)?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 
@@ -103,7 +127,7 @@ pub(super) fn remove(state: &mut State, call: &mut Call) -> Reply {
 pub(super) async fn test(leader: &Handle, call: Call) -> Reply {
     let id = managed_target(&call)?;
     let preparing = leader.in_round(move |state| {
-        let request = state.notifier.test(state.now(), &id, &*state.node);
+        let request = state.notifier.test(state.now(), &id);
         request.map(|request| (request, state.notifier.networks().clone()))
     });
     let (request, networks) = preparing.await??;

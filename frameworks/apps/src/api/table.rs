@@ -11,7 +11,7 @@ use self::Handler::{Explain, Read, Stream, Write};
 use super::{
     ApiError, Call, Reply, acme, apps, backups, built_images, certificates, deployments,
     difference, domains, groups, holds, info, masters_backup, native, notifications, pods,
-    projects, routes, secrets, streams, tasks, volumes,
+    projects, removals, routes, secrets, streams, tasks, volumes,
 };
 use crate::leader::State;
 
@@ -46,6 +46,8 @@ pub(super) enum Handler {
     ImagesOnlyOn,
     /// Also has agents inspect images.
     UnkeptVolumes,
+    /// Has a body, and may ask the master, but changes nothing.
+    Impact,
 }
 
 /// The first match counts. `APP` stands for at least one segment, `GROUP` for any number, and
@@ -114,6 +116,9 @@ const ENDPOINTS: &[(&str, &str, Handler)] = &[
     ("POST", "/mezzo/v1/rebalance/APP", Write(native::rebalance)),
     ("POST", "/mezzo/v1/replace/APP", Write(native::replace)),
     ("POST", "/mezzo/v1/restart", Write(native::restart)),
+    ("POST", "/mezzo/v1/scale/GROUP", Write(native::scale)),
+    ("POST", "/mezzo/v1/remove/GROUP", Write(removals::remove)),
+    ("GET", "/mezzo/v1/versions/APP", Read(native::versions)),
     ("GET", "/mezzo/v1/secrets", Read(secrets::uses)),
     ("GET", "/mezzo/v1/defaults", Read(native::defaults)),
     ("GET", "/mezzo/v1/unkept-volumes", Handler::UnkeptVolumes),
@@ -149,7 +154,7 @@ const ENDPOINTS: &[(&str, &str, Handler)] = &[
     ("GET", "/mezzo/v1/image", Read(built_images::show)),
     ("DELETE", "/mezzo/v1/image", Write(built_images::remove)),
     ("POST", "/mezzo/v1/image/pin", Write(built_images::pin)),
-    ("GET", "/mezzo/v1/pinned/ITEM", Read(native::pinned)),
+    ("POST", "/mezzo/v1/impact", Handler::Impact),
     ("GET", "/mezzo/v1/held", Read(holds::list)),
     ("DELETE", "/mezzo/v1/held/APP", Write(holds::discard)),
     ("POST", "/mezzo/v1/adopt/APP", Write(holds::adopt)),

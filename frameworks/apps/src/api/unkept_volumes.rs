@@ -1,19 +1,135 @@
-//! `/mezzo/v1/unkept-volumes`. Only an agent knows the `VOLUME`s of an app that lacks
-//! `mezzo.imageVolumes`.
+//! The `VOLUME`s that nothing keeps: `/mezzo/v1/unkept-volumes`, and the harm of ending their
+//! tasks. Only an agent knows the `VOLUME`s of an app that lacks `mezzo.imageVolumes`.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use mezzo_apps_model::{App, PathId, UnkeptVolumes, VolumeAudit};
+use mezzo_apps_core::{Plan, Source, Transition};
+use mezzo_apps_model::{App, DeclaredImage, PathId, UnkeptVolumes, VolumeAudit};
+use mezzo_harms::{Harm, HarmKind};
+use mezzo_sdk::Master;
+use mezzo_types::AgentId;
 
-use super::{Call, Permissions, Reply, response};
+use super::{ApiError, Call, Permissions, Reply, response};
 use crate::declared_images::Subject;
 use crate::leader::{Handle, State};
 use crate::server::Node;
 
+/// The answers to a [`DeclarationQuery`].
+pub(super) type Declarations = BTreeMap<PathId, DeclaredImage>;
+
+/// The apps whose images agents must inspect before a plan is complete.
+#[derive(Debug)]
+pub(crate) struct DeclarationQuery {
+    subjects: Vec<Subject>,
+    all_apps: Vec<Arc<App>>,
+}
+
+impl DeclarationQuery {
+    pub(super) async fn run(self, node: &Node, master: &Master) -> Declarations {
+        let images = node.declared_images.get(master, &self.subjects, &self.all_apps).await;
+        let answers = self.subjects.iter().zip(images);
+        answers.filter_map(|(subject, image)| Some((subject.app.id.clone(), image?))).collect()
+    }
+}
+
+/// Adds a harm for each app whose running tasks would end with the only copy of their files.
+pub(super) fn add_harms(state: &State, call: &Call, plan: &mut Plan) -> Result<(), ApiError> {
+    if !plan.is_native || plan.is_rollback() {
+        return Ok(());
+    }
+
+    let changed = plan.apps.values().filter(|transition| ends_tasks(transition));
+    let pruned = plan.pruned().filter_map(|id| state.core.catalog().app(id));
+    let ending = changed.filter_map(|transition| transition.old.as_ref()).chain(pruned);
+    let mut subjects =
+        Vec::from_iter(ending.filter(|app| is_audited(app)).map(|app| subject(state, app)));
+    subjects.retain(|subject| subject.agent.is_some());
+
+    let is_open = |subject: &Subject| subject.app.declared_image().is_none();
+    if call.declared_images.is_none() && subjects.iter().any(is_open) {
+        subjects.retain(is_open);
+        let all_apps = audited_apps(state);
+        return Err(ApiError::DeclarationsNeeded(DeclarationQuery { subjects, all_apps }));
+    }
+
+    for Subject { app, .. } in subjects {
+        let inspected = || call.declared_images.as_ref()?.get(&app.id);
+        let new = plan.apps.get(&app.id).and_then(|transition| transition.new.as_deref());
+        match app.declared_image().or_else(inspected) {
+            // In a removal, the flag for this harm would also delete the app's volumes.
+            Some(image) => {
+                let is_removal = new.is_none() && call.request.source == Source::Command;
+                let harm = lost_files(&app, image, new);
+                plan.harms.extend(harm.map(|harm| harm.requested_if(is_removal)));
+            }
+            // A release may be the remedy for an agent that does not answer.
+            None => plan.warnings.push(format!(
+                "could not check whether the image of {} has a VOLUME that nothing keeps",
+                app.id
+            )),
+        }
+    }
+    Ok(())
+}
+
+/// The apps that may have files in such a `VOLUME` on one agent.
+pub(super) struct AppsOnAgent(DeclarationQuery);
+
+impl AppsOnAgent {
+    pub(super) fn find(state: &State, agent: &AgentId) -> Self {
+        let all_apps = audited_apps(state);
+        let runs_there = |app: &&Arc<App>| {
+            let mut instances = state.core.instances(&app.id);
+            instances.any(|own| own.agent.id == *agent && own.task.started_at.is_some())
+        };
+
+        let subjects = all_apps.iter().filter(runs_there).map(|app| subject(state, app)).collect();
+        Self(DeclarationQuery { subjects, all_apps })
+    }
+
+    /// Returns the harm of ending the tasks of each app.
+    pub(super) async fn harms(mut self, node: &Node, master: &Master) -> Vec<(PathId, Harm)> {
+        let apps = Vec::from_iter(self.0.subjects.iter().map(|subject| Arc::clone(&subject.app)));
+        self.0.subjects.retain(|subject| subject.app.declared_image().is_none());
+        let inspected = self.0.run(node, master).await;
+
+        let harms = apps.iter().filter_map(|app| {
+            let image = app.declared_image().or(inspected.get(&app.id))?;
+            Some((app.id.clone(), lost_files(app, image, None)?))
+        });
+        harms.collect()
+    }
+}
+
+fn ends_tasks(transition: &Transition) -> bool {
+    let (Some(old), Some(new)) = (&transition.old, &transition.new) else { return true };
+    new.instances < old.instances || !(transition.keeps_release() || new.can_resize(old))
+}
+
+fn lost_files(old: &App, image: &DeclaredImage, new: Option<&App>) -> Option<Harm> {
+    let mut paths = UnkeptVolumes::of(old, image)?.paths;
+    if let Some(settings) = new.and_then(|new| new.mezzo.image_volumes.as_ref()) {
+        paths.retain(|path| !settings.temporary.contains(path));
+    }
+
+    let id = &old.id;
+    let first = paths.first()?;
+    let message =
+        format!("{id} loses the files in {}, a VOLUME that nothing keeps", paths.join(", "));
+    Some(Harm::new(HarmKind::DataLoss, id, message).remedy(format!(
+        "`mezzo status` shows how to save them; if they may be lost, run `mezzo app update {id} \
+         --temporary {first}`"
+    )))
+}
+
+fn audited_apps(state: &State) -> Vec<Arc<App>> {
+    state.core.catalog().apps(&PathId::root()).filter(|app| is_audited(app)).cloned().collect()
+}
+
 pub(super) async fn audit(node: &Node, leader: &Handle, call: Call) -> Reply {
     let reading = leader.read(move |state| {
-        let all = state.core.catalog().apps(&PathId::root()).filter(|app| is_audited(app));
-        let all = Vec::from_iter(all.cloned());
+        let all = audited_apps(state);
         let visible = all.iter().filter(|app| call.caller.may_view(&app.id));
         (Vec::from_iter(visible.map(|app| subject(state, app))), all)
     });

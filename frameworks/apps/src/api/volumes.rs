@@ -153,7 +153,7 @@ fn managed_group(call: &Call) -> Result<PathId, ApiError> {
 }
 
 /// Checks that the caller manages the volume's project, and may have volumes in its role.
-fn check_owner(call: &Call, volume: &ProjectVolume) -> Result<(), ApiError> {
+pub(super) fn check_owner(call: &Call, volume: &ProjectVolume) -> Result<(), ApiError> {
     call.caller.check_manage_group(&volume.key.project)?;
     Ok(call.caller.check(Action::CreateVolumes, Some(&volume.role))?)
 }

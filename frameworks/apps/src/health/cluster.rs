@@ -63,7 +63,7 @@ impl Checks for ClusterChecks {
         let statuses = statuses.unwrap_or_default();
         routers::survey(&mut survey, &statuses, expected.as_deref(), &absent_hosts);
 
-        let targets = leader.read(|state| state.notifier.statuses(&*state.node, |_| true));
+        let targets = leader.read(|state| state.notifier.statuses(|_| true));
         notifications::survey(&mut survey, &fetch(targets).await?);
 
         let sets = leader.read(|state| {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use mezzo_harms::Harm;
 use serde::{Deserialize, Serialize};
 
 use crate::{Files, Parameter, StepState, Values};
@@ -100,6 +101,10 @@ pub struct ServiceStatus {
     /// Phrases for the effects of a request. Only the response to a dry run has them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub effects: Vec<String>,
+    /// The effects that need a confirmation. Only the response to a dry run has them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[cfg_attr(test, ts(skip))]
+    pub harms: Vec<Harm>,
 }
 
 impl ServiceStatus {
@@ -120,6 +125,7 @@ impl ServiceStatus {
             last_success: BTreeMap::new(),
             backups: None,
             effects: Vec::new(),
+            harms: Vec::new(),
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use mezzo_harms::Harm;
 use mezzo_journal::{Kind, Note, Subject, SubjectKind};
 use serde_json::Value;
 
@@ -11,6 +12,7 @@ use crate::definition::Definition;
 use crate::ids::ServiceId;
 use crate::package::{default_image, text_of};
 use crate::plan::Origin;
+use crate::service::harms_of_change;
 use crate::{
     Command, Error, Package, ParameterType, PasswordError, PortRequest, Service, ValueError, Values,
 };
@@ -29,6 +31,8 @@ pub struct Draft {
     pub dependencies: Vec<Service>,
     /// The ports that the shell must check against the master's list of agents.
     pub new_ports: Vec<PortRequest>,
+    /// The effects that the author must confirm.
+    pub harms: Vec<Harm>,
     /// The entry for the journal.
     pub(crate) note: Note,
 }
@@ -79,7 +83,7 @@ impl Draft {
                 | Command::Nodes { action: NodeAction::Update, .. }
         );
 
-        match command {
+        match command.clone() {
             Command::Delete { force: false, .. } if service.is_held() => {
                 return Err(Error::DeletionHeld(name.to_owned()));
             }
@@ -124,8 +128,10 @@ impl Draft {
         let kind = if is_rollback { Kind::Rollback } else { Kind::Change };
         let note = Note::new(subject, kind, summary);
 
+        let old = cx.services.get(name);
+        let harms = old.map(|old| harms_of_change(old, &service, &command)).unwrap_or_default();
         let dependencies = drafter.dependencies;
-        let mut draft = Draft { service, dependencies, new_ports: Vec::new(), note };
+        let mut draft = Draft { service, dependencies, new_ports: Vec::new(), harms, note };
         if redefines {
             draft.check_sizes(cx)?;
             // A rollback repairs a running service, and only adds the copy of a stored release.

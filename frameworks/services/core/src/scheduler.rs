@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use mezzo_harms::{Action, Impact};
 use mezzo_instances::Standing;
 use mezzo_journal::{Journal, Outages};
 use mezzo_proto::v1;
@@ -16,7 +17,7 @@ use crate::records::{
     Batch, FRAMEWORK_KEY, HOLD_PREFIX, RESTORED_KEY, SERVICE_PREFIX, ServiceRecords, Unreadable,
     encode, read, read_service,
 };
-use crate::service::{Chronicle, REFUSAL, unlisted};
+use crate::service::{Chronicle, REFUSAL, impact, unlisted};
 use crate::unmanaged_names::UnmanagedNames;
 use crate::{Command, Config, Draft, Effect, Error, Input, RestoreError, Service, Violation};
 
@@ -242,7 +243,13 @@ impl Scheduler {
         for service in draft.dependencies.iter().chain([&draft.service]) {
             status.effects.extend(service.effects(&self.cx));
         }
+        status.harms.clone_from(&draft.harms);
         status
+    }
+
+    /// Returns the effects that an operator's action would have on a service.
+    pub fn impact(&self, service: &Service, action: &Action) -> Impact {
+        impact(service, action, &self.cx)
     }
 
     /// Renders the values and files for clients. Passwords are masked unless `with_secrets` is

@@ -16,7 +16,7 @@
 //! | `hold`, `adoption` | protect and adopt the tasks that a backup of the masters lacks |
 //! | `footprint`, `blockage` | measure the service for the limits, and stop its launches |
 //! | `chronicle` | records the service's plans and outages in the journal |
-//! | `status`, `problems`, `preview` | describe the service, and the effects of a command |
+//! | `status`, `problems`, `preview`, `harms` | describe the service, and the effects of commands and of operators' actions |
 
 mod adoption;
 mod audit;
@@ -27,6 +27,7 @@ mod commands;
 mod conditions;
 mod demands;
 mod footprint;
+mod harms;
 mod hold;
 mod hooks;
 mod joining;
@@ -61,6 +62,7 @@ pub use self::adoption::Executor;
 pub(crate) use self::blockage::unlisted;
 pub(crate) use self::chronicle::Chronicle;
 use self::demands::DemandInputs;
+pub(crate) use self::harms::{harms_of_change, impact};
 use self::hold::Restore;
 use self::offers::Need;
 pub(crate) use self::offers::REFUSAL;

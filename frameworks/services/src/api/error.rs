@@ -3,11 +3,13 @@
 use axum::response::{IntoResponse, Response};
 use http::StatusCode;
 use mezzo_authorization::AccessDenied;
+use mezzo_harms::{Harm, Unconfirmed};
 use mezzo_http_server::BodyError;
 use mezzo_scheduler_shell::{DispatchError, refusal};
 use mezzo_sdk::OperatorError;
 use mezzo_services_core::Error;
 use mezzo_telemetry::chain;
+use serde::Serialize;
 
 use super::secrets::SecretError;
 use crate::storages::StorageError;
@@ -18,6 +20,8 @@ pub(super) enum ApiError {
     Core(#[from] Error),
     #[error(transparent)]
     Denied(#[from] AccessDenied),
+    #[error(transparent)]
+    Unconfirmed(#[from] Unconfirmed),
     #[error(transparent)]
     Body(#[from] BodyError),
     #[error(transparent)]
@@ -34,7 +38,7 @@ pub(super) enum ApiError {
     Json(#[from] serde_json::Error),
     #[error("invalid query parameter '{0}': must be true or false")]
     Flag(&'static str),
-    #[error("unknown query parameter '{0}'; available: after, data, dry_run, force, plan")]
+    #[error("unknown query parameter '{0}'; available: after, confirm, data, dry_run, force, plan")]
     UnknownQuery(String),
     #[error(
         "the service scheduler has no such method and path; GET /v1/services lists the services"
@@ -42,9 +46,20 @@ pub(super) enum ApiError {
     UnknownEndpoint,
 }
 
+/// The JSON of [`ApiError::Unconfirmed`].
+#[derive(Serialize)]
+struct Harmful<'a> {
+    message: String,
+    harms: &'a [Harm],
+}
+
 impl IntoResponse for ApiError {
     fn into_response(self) -> Response {
         let status = match &self {
+            Self::Unconfirmed(Unconfirmed(harms)) => {
+                let body = super::json(&Harmful { message: self.to_string(), harms });
+                return (StatusCode::CONFLICT, body).into_response();
+            }
             Self::Core(Error::UnknownService(_)) | Self::UnknownEndpoint => StatusCode::NOT_FOUND,
             Self::Core(
                 Error::Exists(_)

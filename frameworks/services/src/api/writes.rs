@@ -7,6 +7,7 @@ use axum::response::Response;
 use http::{Method, Uri};
 use mezzo_access::{Caller, SchedulerKind};
 use mezzo_authorization::{AccessDenied, Action, Object};
+use mezzo_harms::Confirmation;
 use mezzo_http_server::{BodyError, query_value, query_values, read_body};
 use mezzo_scheduler_shell::{DispatchError, Handle};
 use mezzo_sdk::Master;
@@ -37,6 +38,7 @@ struct Submission {
     caller: Caller,
     name: String,
     command: Command,
+    confirmation: Confirmation,
     is_dry_run: bool,
     /// The services that a dry run regards as deleted.
     after: Vec<String>,
@@ -71,6 +73,8 @@ pub(super) async fn answer(
 
     check_query(&head.uri)?;
     let name = name.to_owned();
+    let confirmed = Vec::from_iter(query_values(head.uri.query(), "confirm"));
+    let confirmation = Confirmation::parse(&confirmed.join(","));
     let is_dry_run = flag(&head.uri, "dry_run")?;
     let after =
         if is_dry_run { query_values(head.uri.query(), "after").collect() } else { Vec::new() };
@@ -96,6 +100,7 @@ pub(super) async fn answer(
         caller,
         name,
         command,
+        confirmation,
         is_dry_run,
         after,
         has_pinned_secrets: false,
@@ -141,7 +146,7 @@ async fn check_ports(master: &Master, requests: &[PortRequest]) -> Result<(), Er
 fn check_query(uri: &Uri) -> Result<(), ApiError> {
     let pairs = uri.query().unwrap_or_default().split('&');
     for name in pairs.filter_map(|pair| pair.split('=').next()) {
-        if !matches!(name, "" | "after" | "data" | "dry_run" | "force" | "plan") {
+        if !matches!(name, "" | "after" | "confirm" | "data" | "dry_run" | "force" | "plan") {
             return Err(ApiError::UnknownQuery(name.to_owned()));
         }
     }
@@ -180,6 +185,7 @@ fn apply(state: &mut State, submission: Submission) -> Result<Outcome, ApiError>
         ref caller,
         ref name,
         command,
+        confirmation,
         is_dry_run,
         after,
         has_pinned_secrets,
@@ -247,6 +253,7 @@ fn apply(state: &mut State, submission: Submission) -> Result<Outcome, ApiError>
         return json(&core.preview(&draft)).map(Outcome::Answered);
     }
 
+    confirmation.check(&draft.harms)?;
     let status = core.status(&draft.service);
     core.commit(clock.now(), draft.by(caller.name()));
     json(&status).map(Outcome::Answered)

@@ -117,7 +117,7 @@ impl Master {
             return Err(invalid!(
                 "agent '{id}' is still in the DRAINING state: wait until it is DRAINED before \
                  reactivating it; `mezzo agents` shows the state; if tasks do not end, shorten \
-                 the drain with `mezzo drain {id} --max-grace 10s`"
+                 the drain with `mezzo drain {id} --now --max-grace 10s`"
             ));
         }
 

@@ -58,7 +58,7 @@ fn image_belongs_to_its_role_and_delays_a_drain() {
     secured.expect(200, "ann", "POST", &format!("/mezzo/v1/image/pin?name={name}"), &Null);
     let agent = text(&request["task"]["agentId"]);
     assert_drain_fails(&secured, agent);
-    assert_giving_up_needs_force(&secured, agent);
+    assert_giving_up_needs_a_flag(&secured, agent);
 
     secured.expect(204, "ann", "DELETE", &image, &Null);
     assert_eq!(secured.expect(200, "ops", "GET", IMAGES, &Null), json!([]));
@@ -103,19 +103,20 @@ fn assert_guest_is_excluded(secured: &Secured, lookup: &str, name: &str) {
 }
 
 fn assert_drain_fails(secured: &Secured, agent: &str) {
-    let printed = run_as_operator(secured, &["drain", agent, "--mark-gone"], 1);
+    let printed = run_as_operator(secured, &["drain", agent, "--mark-gone", "--allow-downtime"], 1);
 
     assert!(printed.contains("only copies of shop/web: no other active agent"), "{printed}");
     assert!(printed.contains("nothing was drained"), "{printed}");
 }
 
-fn assert_giving_up_needs_force(secured: &Secured, agent: &str) {
+fn assert_giving_up_needs_a_flag(secured: &Secured, agent: &str) {
     let refusal = run_as_operator(secured, &["mark-agent-gone", agent], 1);
     assert!(refusal.contains("only copies of the images shop/web"), "{refusal}");
-    assert!(refusal.contains("the agent stays in the cluster"), "{refusal}");
+    assert!(refusal.contains("add --delete-data"), "{refusal}");
 
-    let warning = run_as_operator(secured, &["mark-agent-gone", agent, "--force"], 0);
-    assert!(warning.contains("the images shop/web; build"), "{warning}");
+    let warning =
+        run_as_operator(secured, &["mark-agent-gone", agent, "--force", "--delete-data"], 0);
+    assert!(warning.contains("the images shop/web are given up"), "{warning}");
 }
 
 /// Checks the exit code of a command, and returns its stderr.

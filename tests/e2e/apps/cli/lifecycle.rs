@@ -114,8 +114,8 @@ fn persistent_volume_keeps_a_secret_across_restarts() {
     fixture.cli("app restart db --wait");
     wait_for("sesame\nsesame");
 
-    assert_failed(&fixture.try_cli("app rm db"), "would delete the data");
     fixture.cli("app rm db --force --wait");
+    assert_eq!(fixture.cli_json("app volumes ls")[0]["state"], "kept");
 }
 
 #[test]

@@ -48,7 +48,7 @@ fn project_is_released_returned_and_removed_as_a_whole() {
     fixture.cli(&format!("app apply -f {blog} --wait"));
     fixture.cli("app rm shop --force --wait");
 
-    // A deployment that never ends does not call for --force, which would delete volumes.
+    // A deployment that never ends does not call for --force.
     fixture.cli("app update shop/blog/web --instances 1 --cpus 1000");
     assert_contains(&fixture.cli("app rm shop/blog --wait"), "/shop/blog/web: remove");
     assert_eq!([fixture.cli_json("app ls"), fixture.cli_json("job ls")], [json!([]), json!([])]);

@@ -33,7 +33,7 @@ fn new_routes_work_after_wait_and_restart_no_instance() {
     let (_, port) = occupy_port();
     let update = |port| {
         format!(
-            "app update web --route web.test/api --route tcp://:{port} --min-healthy-time 0 --wait"
+            "app update web --route web.test/api --route tcp://:{port} --min-healthy-time 0 --wait --allow-downtime"
         )
     };
     expect(&fixture, &update(port), false, "--tcp-ports");
@@ -52,13 +52,18 @@ fn new_routes_work_after_wait_and_restart_no_instance() {
         (fixture.cli_json("routes")["routes"][0]["traffic"]["requests"] == 1).then_some(())
     });
 
-    expect(&fixture, "cluster router --tcp-ports none", false, "would close");
+    expect(&fixture, "cluster router --tcp-ports none", false, "the routers close port");
     fixture.cli("cluster router --tcp-ports none --force");
     wait("the port to close", || routed(&tcp, "any").is_none().then_some(()));
     assert!(fixture.cli("routes").contains("is not published"));
 
     expect(&fixture, &format!("cluster router --tcp-ports {port}"), true, "now leads to /web");
-    expect(&fixture, "app update web --route https://web.test --wait", false, "no HTTPS port");
+    expect(
+        &fixture,
+        "app update web --route https://web.test --wait --allow-downtime",
+        false,
+        "no HTTPS port",
+    );
     assert_eq!(http_request(router, "web.test", "GET", "/api/", "").unwrap().body, "hello");
 
     // The router's HTTP port cannot become a TCP port.

@@ -66,7 +66,7 @@ fn only_complete_archives_of_its_own_team_replace_a_volume() -> Result<()> {
     assert_contains(&cluster.first.error_of(&["volumes", "rm", &id])?, "app volumes rm /shop");
 
     let former = text(&ann.rows(&["app", "volumes", "ls"])?[0]["short_id"]).to_owned();
-    let remedy = format!("mezzo app volumes rm /shop {former} --force");
+    let remedy = format!("mezzo app volumes rm /shop {former} --delete-data");
     assert_contains(&ann.script("mezzo app volumes import shop data < in.tar 2>&1")?, &remedy);
     ann.script(&remedy)?;
 
@@ -77,10 +77,10 @@ fn only_complete_archives_of_its_own_team_replace_a_volume() -> Result<()> {
 
     // This subgroup has a volume but no apps, like an inner project after its removal.
     ann.script("mezzo app volumes import /shop/blog posts < in.tar")?;
-    let removal = ann.script("mezzo app rm /shop --force --wait")?;
-    assert_contains(&removal, "delete the volume data");
+    let removal = ann.script("mezzo app rm /shop --delete-data --wait 2>&1")?;
+    assert_contains(&removal, "the volume data of /shop on");
     assert_contains(&removal, "/shop/blog keeps the volume posts");
-    assert_contains(&ann.script("mezzo app rm /shop/blog --force")?, "delete the volume posts");
+    assert_contains(&ann.script("mezzo app rm /shop/blog --delete-data 2>&1")?, "is deleted");
     assert!(ann.rows(&["app", "volumes", "ls"])?.is_empty());
     Ok(())
 }

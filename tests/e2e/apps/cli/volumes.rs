@@ -5,7 +5,8 @@ use serde_json::json;
 
 use super::assert_contains;
 use crate::apps::{Fixture, sleeper, wait, with};
-use crate::images::{assert_failed, succeeded};
+use crate::apps::{items, text};
+use crate::images::assert_failed;
 
 #[test]
 fn database_outlives_rollbacks_and_grows_with_its_data() {
@@ -34,7 +35,7 @@ fn database_outlives_rollbacks_and_grows_with_its_data() {
     fixture.expect(200, "DELETE", &path, &json!(null));
     fixture.wait_until_deployed();
     assert_eq!(volumes()[0]["state"], "kept");
-    assert_failed(&fixture.try_cli("app volumes rm db"), "would delete the data");
+    assert_failed(&fixture.try_cli("app volumes rm db"), "add --delete-data");
 
     let file = fixture.scratch_file("db.json", &database.to_string());
     assert_contains(&fixture.cli(&format!("app apply -f {file} --wait")), "gets its kept volumes");
@@ -54,7 +55,7 @@ fn database_outlives_rollbacks_and_grows_with_its_data() {
     assert_eq!(volumes()[0]["sizeMb"], 48.0);
 
     assert_failed(&fixture.try_cli("app update db --persistent-volume data:32M"), "cannot shrink");
-    assert_contains(&fixture.cli("app rm db --force --dry-run"), "delete the volume data");
+    assert_contains(&fixture.cli("app rm db --delete-data --dry-run"), "the volume data[0] of /db");
 }
 
 #[test]
@@ -77,24 +78,29 @@ fn full_volume_stops_its_app_gracefully_until_it_grows() {
 }
 
 #[test]
-fn drain_first_lists_instances_that_cannot_move() {
+fn drain_is_refused_while_an_instance_cannot_move() {
     let fixture = Fixture::start();
     fixture.cli("app create web --wait -- exec sleep 1000");
     fixture.cli("app create db --persistent-volume data:10M --wait -- exec sleep 1000");
-    let pinned = fixture.cli_json("drain 127.0.0.1 --dry-run");
-    assert_eq!((&pinned[0]["name"], &pinned[1]), (&json!("/db"), &json!(null)));
-    assert_eq!(fixture.cli_json("agents")[0]["state"], "active");
+    let stopped = |fixture: &Fixture| {
+        let rows = fixture.cli_json("drain 127.0.0.1 --dry-run");
+        Vec::from_iter(items(&rows).iter().map(|row| text(&row["name"]).to_owned()))
+    };
+    assert_eq!(stopped(&fixture), ["/db", "/web"]);
 
-    let drain = fixture.try_cli("drain 127.0.0.1 --graceful");
-    assert_eq!(succeeded(&drain), "");
-    let notes = String::from_utf8_lossy(&drain.stderr);
-    assert_contains(notes.split_once("is draining").unwrap().0, "/db");
+    let _second = fixture.add_agent(&["--hostname=second"]);
+    wait("room for the app without data", || (stopped(&fixture) == ["/db"]).then_some(()));
+    for flags in ["", " --now"] {
+        let refusal = fixture.try_cli(&format!("drain 127.0.0.1{flags}"));
+        assert_failed(&refusal, "--move-volumes");
+        assert_failed(&refusal, "add --allow-downtime");
+    }
 
     fixture.marathon.signal(Signal::SIGKILL).unwrap();
-    assert_failed(&fixture.try_cli("drain 127.0.0.1 --dry-run"), "could not find out");
-    let drain = fixture.try_cli("drain 127.0.0.1");
-    succeeded(&drain);
-    assert_contains(&String::from_utf8_lossy(&drain.stderr), "could not find out");
+    assert_failed(&fixture.try_cli("drain 127.0.0.1 --dry-run"), "the list is incomplete");
+    assert_failed(&fixture.try_cli("drain 127.0.0.1 --allow-downtime"), "add --unchecked");
+    assert!(items(&fixture.cli_json("agents")).iter().all(|agent| agent["state"] == "active"));
+    fixture.cli("drain 127.0.0.1 --unchecked");
 }
 
 #[test]

@@ -60,7 +60,7 @@ fn file_from_directory_with_same_name_replaces_no_project_on_a_cluster() -> Resu
         let outcome = bed.up_with_file("wiki/deploy/compose.yaml", "");
         if bed.is_mezzo() {
             let error = outcome.err().context("the second file is accepted")?;
-            ensure!(error.to_string().contains("--force"), error);
+            ensure!(error.to_string().contains("--overwrite"), error);
             Ok(())
         } else {
             outcome?;

@@ -14,7 +14,7 @@ fn drain_moves_the_whole_gang_without_a_retry() -> Result<()> {
     Testbed::start(3, &[], |bed| {
         let first = start_gang(bed, "--retries 0")?;
         let host = bed.agent_of(&first[1])?.ip();
-        bed.cluster.first.run(&["drain", &host.to_string()])?;
+        bed.cluster.first.run(&["drain", &host.to_string(), "--now"])?;
 
         let second = bed.developer.wait_for_attempt("pair", 2)?;
         wait_until_only_these_run(bed, &second)

@@ -130,7 +130,7 @@ impl ServiceTestbed for JoinedServiceCluster {
         let index = self.agent_index(node)?;
         let mut agent = self.agents.remove(index);
         agent.power_off()?;
-        self.mezzo_as_operator(&format!("mark-agent-gone {}", agent.ip())).map(drop)
+        self.mezzo_as_operator(&format!("mark-agent-gone {} --delete-data", agent.ip())).map(drop)
     }
 
     fn logs(&self) -> String {

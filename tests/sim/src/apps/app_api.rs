@@ -8,6 +8,7 @@ use mezzo_apps_core::{
 };
 use mezzo_apps_model::api::ApplyMode;
 use mezzo_apps_model::{Parser, PathId, Settings};
+use mezzo_harms::{Confirmation, Harm, HarmKind};
 use serde_json::Value;
 
 use super::rules::check_values;
@@ -58,7 +59,8 @@ impl AppApi<'_> {
         let is_rollback = matches!(change, Change::RollBackApp(..));
         // Each role's group becomes a project.
         let source = if sets_settings { Source::File } else { Source::Command };
-        let plan = self.plan(change, source)?;
+        let confirmation = Confirmation::of_kinds(HarmKind::ALL.into_iter().filter(|_| force));
+        let plan = self.plan(change, Request { source, confirmation, ..Request::default() })?;
         if plan.is_empty() {
             return Ok(());
         }
@@ -73,14 +75,36 @@ impl AppApi<'_> {
 
     /// Deploys a change through `/v2`, where a rollback also restores the settings.
     pub(super) fn change_v2(&mut self, change: Change, force: bool) -> Result<(), Error> {
-        let plan = self.plan(change, Source::Marathon)?;
+        let plan = self.plan(change, Request { source: Source::Marathon, ..Request::default() })?;
         let plan = self.core.deploy(now(self.world.now_ns), plan, force)?;
         self.world.rules.releases.note_plan(&plan, plan.is_rollback());
         self.note_definitions(&plan);
         Ok(())
     }
 
-    pub(super) fn remove(&mut self, id: &PathId) -> Result<(), Error> {
+    /// Removes an app through `/mezzo/v1`, after a dry run. The invariants learn only of the harms
+    /// that the user has confirmed.
+    pub(super) fn remove(
+        &mut self,
+        id: &PathId,
+        deletes_data: bool,
+        agrees: bool,
+    ) -> Result<(), Error> {
+        let change = Change::Remove { id: id.clone(), deletes_data };
+        let request = Request { source: Source::Command, ..Request::default() };
+        let mut harms = self.plan(change.clone(), request.clone())?.harms;
+        harms.retain(|_| agrees);
+
+        let plan = self.plan(change, Request { confirmation: answer(&harms), ..request })?;
+        let plan = self.core.deploy(now(self.world.now_ns), plan, true)?;
+        self.world.rules.releases.note_plan(&plan, false);
+        self.world.rules.deletions.allow_confirmed(&harms);
+        self.note_definitions(&plan);
+        Ok(())
+    }
+
+    /// Marathon's call deletes the volumes of the app's instances without a question.
+    pub(super) fn remove_v2(&mut self, id: &PathId) -> Result<(), Error> {
         self.change_v2(Change::RemoveApp(id.clone()), true)?;
         self.world.rules.deletions.allow(id.as_str(), |_| true);
         Ok(())
@@ -112,16 +136,23 @@ impl AppApi<'_> {
         Ok(())
     }
 
-    pub(super) fn delete_kept_volumes(&mut self, id: &PathId) -> Result<(), Error> {
-        let instances = self.core.instances(id).chain(self.core.reservations(id));
-        let in_use = Vec::from_iter(instances.flat_map(|instance| instance.volumes.clone()));
-        self.execute(Command::DeleteKeptVolumes(id.clone()))?;
-        self.world.rules.deletions.allow(id.as_str(), |volume| !in_use.contains(volume));
-        Ok(())
+    pub(super) fn execute(&mut self, command: Command) -> Result<(), Error> {
+        self.execute_with_answer(command, true)
     }
 
-    pub(super) fn execute(&mut self, command: Command) -> Result<(), Error> {
-        self.core.execute(now(self.world.now_ns), command.clone(), None)?;
+    pub(super) fn execute_with_answer(
+        &mut self,
+        command: Command,
+        agrees: bool,
+    ) -> Result<(), Error> {
+        let mut harms = self.core.harms_of(&command)?;
+        harms.retain(|_| agrees);
+        self.core.execute(now(self.world.now_ns), command.clone(), None, &answer(&harms))?;
+
+        // A replacement keeps the volumes that its harms name.
+        if !matches!(command, Command::Replace { .. }) {
+            self.world.rules.deletions.allow_confirmed(&harms);
+        }
         let holds = &mut self.world.rules.holds;
         match command {
             Command::Adopt(id) => holds.note_adoption(id.as_str()),
@@ -132,8 +163,7 @@ impl AppApi<'_> {
         Ok(())
     }
 
-    fn plan(&mut self, change: Change, source: Source) -> Result<Plan, Error> {
-        let request = Request { source, ..Request::default() };
+    fn plan(&mut self, change: Change, request: Request) -> Result<Plan, Error> {
         let mut plan = self.core.plan_for(now(self.world.now_ns), change, &request, &|_| true)?;
 
         let version = 1 + self.world.now_ns / SECRET_LIFETIME_NS;
@@ -161,4 +191,12 @@ impl AppApi<'_> {
             }
         }
     }
+}
+
+fn answer(harms: &[Harm]) -> Confirmation {
+    let mut confirmation = Confirmation::default();
+    for harm in harms {
+        confirmation.add(harm);
+    }
+    confirmation
 }

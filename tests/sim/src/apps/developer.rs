@@ -159,12 +159,15 @@ impl Developer {
             }
             AppAction::UndoDeployment => api.change_v2(Change::RollBack(deployment?), true),
             AppAction::CancelDeployment => api.execute(Command::Cancel(deployment?)),
-            AppAction::Remove => api.remove(&id),
+            AppAction::Remove if force => api.remove_v2(&id),
+            AppAction::Remove => api.remove(&id, rng.chance(70), rng.chance(70)),
             AppAction::Prune => {
                 let definitions = Definitions { removed: [id].into(), ..Definitions::default() };
                 api.change(Change::Define(definitions), force)
             }
-            AppAction::DeleteKeptVolumes => api.delete_kept_volumes(&id),
+            AppAction::DeleteKeptVolumes => {
+                api.execute_with_answer(Command::DeleteKeptVolumes(id), rng.chance(70))
+            }
             AppAction::Kill => api.kill(&instance?, false),
             AppAction::KillAndScale => api.kill_and_scale(&instance?, force),
             AppAction::Wipe => api.kill(&instance?, true),

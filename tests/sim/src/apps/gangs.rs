@@ -276,7 +276,7 @@ fn create(world: &mut World, definition: Value) -> PathId {
 fn remove(world: &mut World, ids: impl IntoIterator<Item = PathId>) {
     AppApi::call(world, |api| {
         for id in ids {
-            api.remove(&id).expect("the app scheduler should remove an app");
+            api.remove_v2(&id).expect("the app scheduler should remove an app");
         }
     });
 }

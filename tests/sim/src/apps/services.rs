@@ -1,5 +1,6 @@
 //! Random requests about services.
 
+use mezzo_harms::HarmKind;
 use mezzo_services_core::api::{
     Changes, NewNodes, NodeAction, NodeSelection, NodeState, PackageSource, PlanAction,
 };
@@ -125,8 +126,13 @@ fn submit(
     if core.deletes_without_record(name, command, has_working_key) {
         core.kill_unmanaged(name);
         core.forget_undecryptable(name);
+        world.rules.deletions.allow(name, |_| true);
     } else {
         let draft = core.draft(name, command.clone(), &mut || u128::from_be_bytes(rng.uuid()))?;
+        let loses_data = draft.harms.iter().any(|harm| harm.kind == HarmKind::DataLoss);
+        if loses_data && matches!(command, Command::Delete { .. }) {
+            world.rules.deletions.allow(name, |_| true);
+        }
         core.commit(now(world.now_ns), draft);
     }
 
@@ -138,12 +144,7 @@ fn submit(
 fn note_request(name: &str, command: &Command, rules: &mut Rules) {
     match command {
         Command::Adopt { .. } => rules.holds.note_adoption(name),
-        Command::Delete { data, .. } => {
-            rules.holds.allow_kills(name);
-            if *data {
-                rules.deletions.allow(name, |_| true);
-            }
-        }
+        Command::Delete { .. } => rules.holds.allow_kills(name),
         Command::Nodes { action, selection, .. } => {
             for node in &selection.nodes {
                 match action {

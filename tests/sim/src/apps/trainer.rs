@@ -47,7 +47,7 @@ impl GangAction {
                 let fields = json!({"id": id?, "cmd": draw_command(rng)});
                 api.apply(fields, ApplyMode::Update, true).ok()
             }
-            Self::Remove => api.remove(&id?).ok(),
+            Self::Remove => api.remove_v2(&id?).ok(),
             Self::KillRank => api.kill(&rank?, false).ok(),
             Self::CrashRank | Self::FinishRank => {
                 let (agent, container) = find_container(&rank?, api.world)?;

@@ -6,30 +6,21 @@ import { useLocation } from "wouter";
 import { usePermission } from "../../api/hooks";
 import { ActionButton } from "../../components/ActionButton";
 import { Button, LinkButton } from "../../components/Button";
-import { request } from "../api";
-import { type AppStatus, kindOf } from "../model";
+import { planned } from "../api";
+import { type AppStatus, type Kind, kindOf } from "../model";
 import { appPath, lastSegment } from "../paths";
 
-interface AppActionProps extends Omit<
-  ComponentProps<typeof ActionButton>,
-  "title" | "denied" | "run"
-> {
+interface AppActionProps extends Omit<ComponentProps<typeof ActionButton>, "title" | "denied"> {
   status: AppStatus;
   /** True if the action starts a deployment, which a running deployment blocks. */
   deploys?: boolean;
-  run: (force: boolean, form: FormData) => Promise<unknown>;
 }
 
-export function AppAction({ status, deploys, run, children, ...button }: AppActionProps) {
+export function AppAction({ status, deploys, children, ...button }: AppActionProps) {
   const { id } = status.app;
   const denied = usePermission("manage_apps", id);
   return (
-    <ActionButton
-      {...button}
-      title={`${button.label} ${id}`}
-      denied={denied}
-      run={(form) => run(form.has("force"), form)}
-    >
+    <ActionButton {...button} title={`${button.label} ${id}`} denied={denied}>
       {children}
       {deploys && status.deployment && <ForceField />}
     </ActionButton>
@@ -45,16 +36,25 @@ export function ForceField() {
   );
 }
 
+export function DeleteDataField() {
+  return (
+    <label className="row">
+      <input type="checkbox" name="deleteData" />
+      Also delete the data in the volumes
+    </label>
+  );
+}
+
+/** Returns the `plan` and the `run` that remove an app, a job or a project. */
+export function useRemoval(id: string, kind: Kind) {
+  const [, navigate] = useLocation();
+  const body = (form: FormData) => ({ deleteData: form.has("deleteData") });
+  return planned("remove", id, body, () => navigate(`/${kind}s`));
+}
+
 export function Remove({ status }: { status: AppStatus }) {
   const { app } = status;
   const kind = kindOf(app);
-  const [, navigate] = useLocation();
-
-  async function remove() {
-    await request("DELETE", `/v2/apps${app.id}`);
-    navigate(`/${kind}s`);
-  }
-
   return (
     <AppAction
       status={status}
@@ -63,13 +63,10 @@ export function Remove({ status }: { status: AppStatus }) {
       icon={Trash2}
       confirmText={lastSegment(app.id)}
       command={`mezzo ${kind} rm ${app.id}`}
-      run={remove}
+      {...useRemoval(app.id, kind)}
     >
-      <p>
-        Stops all tasks of the {kind} and deletes its versions.{" "}
-        {app.residency && <strong>The data in its persistent volumes is deleted too.</strong>}
-        {app.mezzo.volumes && "Its project keeps the data in its volumes."}
-      </p>
+      <p>Stops all tasks of the {kind} and deletes its versions.</p>
+      {(app.residency || app.mezzo.volumes) && <DeleteDataField />}
     </AppAction>
   );
 }

@@ -1,5 +1,5 @@
 import { ChevronsUp, Undo2 } from "lucide-react";
-import { request, rollBack } from "../api";
+import { planned, request } from "../api";
 import { type AppStatus, type Deployment, type DeploymentPlan, subjectOf } from "../model";
 import { AppAction } from "./AppAction";
 
@@ -25,7 +25,7 @@ export function DeploymentActions({ status, deployment, plan }: DeploymentAction
           label="Roll back"
           icon={Undo2}
           command={`mezzo app rollback ${id}`}
-          run={() => rollBack(id)}
+          {...planned("rollback", id, () => ({}))}
         >
           <p>
             Returns to the last configuration that worked. Other apps, volumes and the number of

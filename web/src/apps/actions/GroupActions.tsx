@@ -1,39 +1,25 @@
 import { Pause, RotateCw, Scaling, Trash2 } from "lucide-react";
-import { useLocation } from "wouter";
 import { usePermission } from "../../api/hooks";
 import { ActionButton } from "../../components/ActionButton";
 import { Field } from "../../components/Field";
-import { request, restart } from "../api";
-import type { InstanceVolume, Kind } from "../model";
+import { planned } from "../api";
+import type { Kind } from "../model";
 import { lastSegment } from "../paths";
-import { ForceField } from "./AppAction";
+import { DeleteDataField, ForceField, useRemoval } from "./AppAction";
 
 export function GroupActions({ group, kind }: { group: string; kind: Kind }) {
   // In ACLs, a trailing slash tells a group from an app.
   const denied = usePermission("manage_apps", `${group}/`);
-  const [, navigate] = useLocation();
-  const path = (form: FormData) => `/v2/groups${group}?force=${form.has("force")}`;
-  const scale = (form: FormData, scaleBy: number) => request("PUT", path(form), { scaleBy });
-
-  async function remove(form: FormData) {
-    await request("DELETE", path(form));
-    // Only volumes that no definition mounts can be deleted.
-    const volumes = await request<InstanceVolume[]>("GET", `/mezzo/v1/volumes${group}`);
-    const ids = volumes.filter(({ ofProject }) => ofProject).map(({ id }) => id);
-    if (ids.length > 0) await request("DELETE", `/mezzo/v1/project-volumes${group}`, ids);
-    navigate(`/${kind}s`);
-  }
-
   return (
     <>
       <ActionButton
         label="Scale"
-        title={`Scale all apps in ${group}`}
+        title={`Scale the apps in ${group}`}
         icon={Scaling}
         denied={denied}
-        run={(form) => scale(form, Number(form.get("factor")))}
+        {...planned("scale", group, (form) => ({ factor: Number(form.get("factor")) }))}
       >
-        <Field label="Factor" hint="Multiplies the number of instances of each app.">
+        <Field label="Factor" hint="Multiplies the number of instances of each app without data.">
           <input name="factor" type="number" min={0} step="any" defaultValue={2} required />
         </Field>
         <ForceField />
@@ -44,7 +30,7 @@ export function GroupActions({ group, kind }: { group: string; kind: Kind }) {
         icon={RotateCw}
         denied={denied}
         command={`mezzo app restart ${group}`}
-        run={(form) => restart({ apps: [group], force: form.has("force") })}
+        {...planned("restart", "", () => ({ apps: [group] }))}
       >
         <p>Replaces all instances in one deployment. Migrations do not run again.</p>
         <ForceField />
@@ -54,7 +40,7 @@ export function GroupActions({ group, kind }: { group: string; kind: Kind }) {
         title={`Suspend all apps in ${group}`}
         icon={Pause}
         denied={denied}
-        run={(form) => scale(form, 0)}
+        {...planned("scale", group, () => ({ factor: 0 }))}
       >
         <p>Stops all instances. To start the apps again, scale each of them.</p>
         <ForceField />
@@ -66,10 +52,11 @@ export function GroupActions({ group, kind }: { group: string; kind: Kind }) {
         icon={Trash2}
         confirmText={lastSegment(group)}
         denied={denied}
-        run={remove}
+        command={`mezzo app rm ${group}`}
+        {...useRemoval(group, kind)}
       >
-        <p>Removes all apps and jobs in the group, and deletes the data in all its volumes.</p>
-        <ForceField />
+        <p>Removes the apps and jobs in the group.</p>
+        <DeleteDataField />
       </ActionButton>
     </>
   );

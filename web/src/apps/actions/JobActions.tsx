@@ -1,5 +1,5 @@
 import { CalendarClock, Pause, Play, Square } from "lucide-react";
-import { apply, request } from "../api";
+import { plannedUpdate, request } from "../api";
 import type { AppStatus } from "../model";
 import { AppAction, Edit, Remove } from "./AppAction";
 
@@ -9,7 +9,7 @@ export function JobActions({ status }: { status: AppStatus }) {
   const schedule = mezzo.job?.schedule;
   const queues = mezzo.job?.gang !== undefined || schedule?.overlap === "queue";
   const setSuspended = (suspended: boolean) =>
-    apply({ definition: { id, mezzo: { job: { schedule: { suspended } } } }, mode: "update" });
+    plannedUpdate(id, () => ({ mezzo: { job: { schedule: { suspended } } } }));
   return (
     <>
       <AppAction
@@ -37,7 +37,7 @@ export function JobActions({ status }: { status: AppStatus }) {
           status={status}
           label={schedule.suspended ? "Resume" : "Suspend"}
           icon={schedule.suspended ? CalendarClock : Pause}
-          run={() => setSuspended(!schedule.suspended)}
+          {...setSuspended(!schedule.suspended)}
         >
           <p>While a job is suspended, its schedule starts no runs. Active runs continue.</p>
         </AppAction>

@@ -1,9 +1,7 @@
 import { HardDrive } from "lucide-react";
-import { useState } from "react";
 import { useMachineNames } from "../../agents/useMachineNames";
 import { Field } from "../../components/Field";
-import { Loaded } from "../../components/Loaded";
-import { replaceInstance, useReplacementPlan, useSchedulerOnce } from "../api";
+import { planned, useSchedulerOnce } from "../api";
 import type { AppStatus, InstanceVolume } from "../model";
 import { lastSegment } from "../paths";
 import { AppAction } from "./AppAction";
@@ -18,7 +16,7 @@ export function ReplaceInstance({ status }: { status: AppStatus }) {
       variant="danger"
       icon={HardDrive}
       confirmText={lastSegment(id)}
-      run={(_, form) => replaceInstance(id, Number(form.get("index")))}
+      {...planned("replace", id, (form) => ({ index: Number(form.get("index")) }))}
     >
       <p>Starts one instance with empty volumes, for example after the loss of its machine.</p>
       <InstanceChoice id={id} />
@@ -29,43 +27,19 @@ export function ReplaceInstance({ status }: { status: AppStatus }) {
 /** Offers the instances by their volumes, because the status omits an instance without a task. */
 function InstanceChoice({ id }: { id: string }) {
   const { data = [], error } = useSchedulerOnce<InstanceVolume[]>(`/mezzo/v1/volumes${id}`);
-  const [chosen, setChosen] = useState("");
   const machineOf = useMachineNames();
   const current = data.filter(({ state }) => state === "used" || state === "idle");
   const hosts = new Map(current.map(({ index, host }) => [index, host]));
   return (
-    <>
-      <Field label="Instance" hint={error?.message}>
-        <select
-          name="index"
-          required
-          value={chosen}
-          onChange={(event) => setChosen(event.target.value)}
-        >
-          <option value="">Choose an instance</option>
-          {Array.from(hosts, ([index, host]) => (
-            <option key={index} value={index}>
-              {lastSegment(id)}.{index} on {machineOf(host)}
-            </option>
-          ))}
-        </select>
-      </Field>
-      {chosen && <Effects id={id} index={Number(chosen)} />}
-    </>
-  );
-}
-
-function Effects({ id, index }: { id: string; index: number }) {
-  const remote = useReplacementPlan(id, index);
-  return (
-    <Loaded remote={remote}>
-      {({ effects }) => (
-        <ul>
-          {effects.map((effect) => (
-            <li key={effect}>{effect}</li>
-          ))}
-        </ul>
-      )}
-    </Loaded>
+    <Field label="Instance" hint={error?.message}>
+      <select name="index" required>
+        <option value="">Choose an instance</option>
+        {Array.from(hosts, ([index, host]) => (
+          <option key={index} value={index}>
+            {lastSegment(id)}.{index} on {machineOf(host)}
+          </option>
+        ))}
+      </select>
+    </Field>
   );
 }

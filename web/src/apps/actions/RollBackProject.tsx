@@ -3,9 +3,7 @@ import { useState } from "react";
 import { usePermission } from "../../api/hooks";
 import { ActionButton } from "../../components/ActionButton";
 import { Command } from "../../components/Copy";
-import { Loaded } from "../../components/Loaded";
-import { rollBack, useRollbackPlan } from "../api";
-import { PlannedChanges } from "../PlannedChanges";
+import { planned } from "../api";
 import { ForceField } from "./AppAction";
 
 interface RollBackProps {
@@ -15,15 +13,14 @@ interface RollBackProps {
 
 export function RollBackProject({ id, release }: RollBackProps) {
   const denied = usePermission("manage_apps", `${id}/`);
-  const run = (form: FormData) =>
-    rollBack(id, { release, withData: form.has("withData"), force: form.has("force") });
+  const body = (form: FormData) => ({ release, withData: form.has("withData") });
   return (
     <ActionButton
       label="Roll back"
       title={`Roll back ${id} to release ${release}`}
       icon={Undo2}
       denied={denied}
-      run={run}
+      {...planned("rollback", id, body)}
     >
       <RollbackForm id={id} release={release} />
     </ActionButton>
@@ -32,7 +29,6 @@ export function RollBackProject({ id, release }: RollBackProps) {
 
 function RollbackForm({ id, release }: RollBackProps) {
   const [withData, setWithData] = useState(false);
-  const plan = useRollbackPlan(id, { release, withData });
   return (
     <>
       <p>Undoes the later releases. Settings and volumes stay as they are.</p>
@@ -46,16 +42,6 @@ function RollbackForm({ id, release }: RollBackProps) {
         Include apps with data
       </label>
       <ForceField />
-      <Loaded remote={plan}>
-        {({ changes, effects }) => (
-          <>
-            <PlannedChanges changes={changes} />
-            {effects.map((effect) => (
-              <p key={effect}>{effect}</p>
-            ))}
-          </>
-        )}
-      </Loaded>
       <Command text={`mezzo app rollback ${id} --to ${release}${withData ? " --with-data" : ""}`} />
     </>
   );

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use super::ports::closed_cluster;
-use super::{apps, paths, read, read_in};
+use super::{apps, read, read_in};
 use crate::{translate, yaml_documents};
 
 const TYPICAL_FILE: &str = r#"
@@ -67,11 +67,9 @@ fn prints_each_kind_once_with_its_services() {
 }
 
 #[test]
-fn warns_if_other_repositories_may_have_the_same_directory() {
-    for (directory, name, expected) in
-        [("/blog/deploy", "", "name"), ("/blog/deploy", "name: deploy", ""), ("/blog", "", "")]
-    {
+fn project_is_unnamed_if_only_its_directory_names_it() {
+    for (name, expected) in [("", true), ("name: deploy", false)] {
         let text = format!("{name}\nservices: {{a: {{image: a}}}}");
-        assert_eq!(paths(&read_in(Path::new(directory), &text).messages.warnings), expected);
+        assert_eq!(read_in(Path::new("/blog/deploy"), &text).is_unnamed, expected);
     }
 }

@@ -234,29 +234,16 @@ fn address_is_never_split_between_services_by_accident() {
     let taken_over = apps(&read(declared, &with_routes(&[], &stored)));
     assert_eq!(routes(&taken_over), ["http://a.test /shop/web:80"]);
     assert!(error(declared, &with_routes(&["db:80=a.test"], &[])).contains("file already has"));
-
-    let renamed = |flags: &[&str], is_pruned: bool| {
-        let documents = yaml_documents("services: {store: {image: b}}").unwrap();
-        let pruned = is_pruned.then(|| stored[0].id.clone()).into_iter().collect();
-        let messages =
-            translate(documents, &with_routes(flags, &stored)).check_routes(&stored, &pruned);
-        (messages.errors.len(), messages.warnings.len())
-    };
-    assert_eq!(renamed(&["store:80=a.test"], false), (1, 0));
-    assert_eq!(renamed(&["store:80=a.test"], true), (0, 0));
-    assert_eq!(renamed(&[], true), (0, 1));
 }
 
 #[test]
-fn names_the_ports_that_open_and_the_sites_that_end() {
+fn names_the_ports_that_open() {
     let first = read("ports: ['20000:80'], x-mezzo: {routes: [a.test]}", &closed_cluster());
     assert!(first.publication.added_routes[0].contains("tcp://:20000 opens web:80"));
 
     let stored = apps(&first);
     let second = read("ports: ['20000:80']", &with_routes(&[], &stored));
     assert!(second.publication.added_routes.is_empty());
-    let warnings = second.check_routes(&stored, &[].into()).warnings;
-    assert_eq!(warnings.first().unwrap().path, "http://a.test");
 }
 
 #[test]

@@ -22,6 +22,7 @@ pub(crate) use self::error::RouteError;
 use self::ledger::Ledger;
 pub(crate) use self::review::{NewApps, Verdict};
 use self::switches::Switches;
+pub(crate) use self::switches::covers;
 use super::Address;
 use super::claims::holders;
 use super::{Catalog, within};

@@ -69,7 +69,7 @@ impl Description {
         }
     }
 
-    fn of_volumes<'a>(
+    pub fn of_volumes<'a>(
         ids: impl IntoIterator<Item = &'a VolumeId>,
         verb: &str,
         volumes: &ProjectVolumes,

@@ -9,6 +9,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use mezzo_apps_model::{App, PathId, ProjectMount, SAVE_ANONYMOUS_VOLUMES, VolumeKey};
+use mezzo_harms::{Harm, HarmKind, name_list};
 
 use super::{Draft, MountError, Plan};
 use crate::context::Context;
@@ -134,26 +135,27 @@ impl CarryOver {
 
     /// Names the anonymous volumes whose files end with the tasks that a plan replaces, because 0.2
     /// has kept these files only in the tasks.
-    pub fn lost_files(plan: &Plan, workloads: &Workloads) -> Option<String> {
-        let mut names = Vec::new();
+    pub fn lost_files(plan: &Plan, workloads: &Workloads) -> Vec<Harm> {
+        let mut harms = Vec::new();
         for (id, transition) in plan.apps.iter().filter(|(_, app)| !app.keeps_release()) {
             let mut instances = workloads.get(id).into_iter().flat_map(Workload::instances);
             let has_old_task = instances.any(|old| !old.is_idle() && old.app.predates_mounts());
-            if has_old_task && plan.carry_over.services.contains_key(id) {
-                let mounts = transition.new.iter().flat_map(|app| app.mounts());
-                let anonymous = mounts.filter(|mount| mount.is_anonymous_in(id));
-                names.extend(anonymous.map(|mount| mount.name.as_str()));
+            let mounts = transition.new.iter().flat_map(|app| app.mounts());
+            let anonymous = mounts.filter(|mount| mount.is_anonymous_in(id));
+
+            if has_old_task
+                && plan.carry_over.services.contains_key(id)
+                && let Some(names) = name_list(anonymous.map(|mount| &mount.name))
+            {
+                let message =
+                    format!("the tasks of Mezzo 0.2 are replaced, and lose their files at {names}");
+                harms.push(Harm::new(HarmKind::DataLoss, id, message).remedy(format!(
+                    "to keep the files, save them before this change, and load them after it: \
+                     {SAVE_ANONYMOUS_VOLUMES}"
+                )));
             }
         }
-
-        (!names.is_empty()).then(|| {
-            format!(
-                "the tasks of Mezzo 0.2 are replaced, and lose their files at {}; to keep the \
-                 files, save them before this change, and load them after it: \
-                 {SAVE_ANONYMOUS_VOLUMES}",
-                names.join(", ")
-            )
-        })
+        harms
     }
 
     /// Must precede the plan's new definitions.

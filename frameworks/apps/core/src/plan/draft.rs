@@ -238,8 +238,45 @@ impl<'a> Draft<'a> {
 
     pub fn scale_group(&mut self, id: &PathId, factor: f64) -> Result<(), Error> {
         self.group(id).ok_or_else(|| Error::UnknownGroup(id.clone()))?;
+        self.scale(self.catalog.apps(id).map(Arc::as_ref), factor)
+    }
 
-        for app in self.catalog.apps(id) {
+    /// Scales those of a project's `apps` that a factor suits. Returns a sentence for each other
+    /// app.
+    pub fn scale_project(
+        &mut self,
+        id: &PathId,
+        apps: Vec<&App>,
+        factor: f64,
+    ) -> Result<Vec<String>, Error> {
+        self.group(id).ok_or_else(|| Error::UnknownGroup(id.clone()))?;
+        if factor < 0.0 {
+            return Err(Invalid::at("/factor", "must not be negative").into());
+        }
+
+        let mut omissions = Vec::new();
+        for app in apps.into_iter().filter(|app| app.one_off().is_none()) {
+            let reason = if app.mezzo.job.is_some() {
+                "it is a job"
+            } else if factor > 0.0 && app.has_data() {
+                "it has data"
+            } else if factor > 0.0 && (app.autoscale().is_some() || app.mezzo.instances.is_some()) {
+                "it has no fixed number of instances"
+            } else {
+                self.scale([app], factor)?;
+                continue;
+            };
+            omissions.push(format!("{} is left out, because {reason}", app.id));
+        }
+        Ok(omissions)
+    }
+
+    fn scale<'s>(
+        &mut self,
+        apps: impl IntoIterator<Item = &'s App>,
+        factor: f64,
+    ) -> Result<(), Error> {
+        for app in apps {
             let instances = (f64::from(app.instances) * factor).ceil() as u32;
             if app.autoscale().is_some() && instances > 0 {
                 let rule = format!(

@@ -4,15 +4,12 @@
 //! unchanged. The scheduler does not know who connects, so it counts each app that may connect.
 
 use std::collections::BTreeSet;
-use std::fmt;
 
 use mezzo_apps_model::{App, PathId};
+use mezzo_harms::{Harm, HarmKind, name_list};
 
 use super::{Plan, Transition};
 use crate::Catalog;
-
-/// Maximum number of clients, and of servers, that a sentence names.
-const NAMES_MAX: usize = 10;
 
 /// The losses that the first segments of existing apps cause.
 #[derive(Default)]
@@ -62,20 +59,20 @@ impl LostAccess {
         }
         (!lost.clients.is_empty() || !lost.servers.is_empty()).then_some(lost)
     }
-}
 
-impl fmt::Display for LostAccess {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "the networks of {} become isolated", list(&self.projects))?;
-        if !self.clients.is_empty() {
-            write!(formatter, "; these clients lose access: {}", list(&self.clients))?;
+    pub fn harm(&self) -> Harm {
+        let projects = name_list(&self.projects).unwrap_or_default();
+        let mut message = format!("the networks of {projects} become isolated");
+        if let Some(clients) = name_list(&self.clients) {
+            message += &format!("; these clients lose access: {clients}");
         }
-        if !self.servers.is_empty() {
-            write!(formatter, "; its services can no longer reach {}", list(&self.servers))?;
+        if let Some(servers) = name_list(&self.servers) {
+            message += &format!("; its services can no longer reach {servers}");
         }
-        formatter.write_str(
-            "; x-mezzo.allowFrom admits a role, and an external network connects projects",
-        )
+
+        Harm::new(HarmKind::Downtime, projects, message)
+            .remedy("x-mezzo.allowFrom admits a role, and an external network connects projects")
+            .implied_by_force()
     }
 }
 
@@ -94,8 +91,8 @@ pub(crate) fn separations(plan: &Plan, catalog: &Catalog) -> Vec<String> {
                 names.insert(after.id.to_string());
             }
         }
-        if !names.is_empty() {
-            warnings.push(format!("{id} no longer shares a network with {}", list(&names)));
+        if let Some(names) = name_list(&names) {
+            warnings.push(format!("{id} no longer shares a network with {names}"));
         }
     }
     warnings
@@ -127,13 +124,5 @@ fn describe(other: &App, own: &App, may_view_role: &dyn Fn(&str) -> bool) -> Str
         format!("the project {group}")
     } else {
         other.id.to_string()
-    }
-}
-
-fn list(names: &BTreeSet<String>) -> String {
-    let first = Vec::from_iter(names.iter().take(NAMES_MAX).map(String::as_str)).join(", ");
-    match names.len().saturating_sub(NAMES_MAX) {
-        0 => first,
-        rest => format!("{first} and {rest} more"),
     }
 }

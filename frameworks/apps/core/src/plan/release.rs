@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use mezzo_apps_model::project::{MESSAGE_BYTES_MAX, ReleaseKind, Stay};
-use mezzo_apps_model::{App, Definitions, Invalid, PathId};
+use mezzo_apps_model::project::{MESSAGE_BYTES_MAX, ORIGIN_BYTES_MAX, Origin, ReleaseKind, Stay};
+use mezzo_apps_model::{App, Definitions, Invalid, PathId, Timestamp};
 
 use super::Draft;
 use crate::catalog::Address;
@@ -15,6 +15,8 @@ pub(crate) struct ReleasePlan {
     pub kind: ReleaseKind,
     pub author: Option<String>,
     pub message: Option<String>,
+    pub began_at: Option<Timestamp>,
+    pub origin: Option<Origin>,
     pub reaction: Reaction,
     /// True if the apps get new releases only to replace their instances.
     pub is_restart: bool,
@@ -41,6 +43,12 @@ impl ReleasePlan {
             return Err(Invalid::at("/message", rule));
         }
 
+        let origin = request.compose_file.as_ref().and_then(|file| file.origin.clone());
+        if origin.as_ref().is_some_and(|origin| origin.bytes() > ORIGIN_BYTES_MAX) {
+            let rule = format!("must have at most {ORIGIN_BYTES_MAX} bytes");
+            return Err(Invalid::at("/composeFile/origin", rule));
+        }
+
         let reaction = match source {
             Source::Marathon => Reaction::Alone,
             _ if *pauses_on_failure => Reaction::Pause,
@@ -49,6 +57,8 @@ impl ReleasePlan {
         Ok(ReleasePlan {
             author: author.clone(),
             message: message.clone(),
+            began_at: request.began_at,
+            origin,
             reaction,
             ..Default::default()
         })

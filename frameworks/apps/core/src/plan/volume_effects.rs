@@ -5,6 +5,7 @@ use std::fmt::Display;
 use std::sync::Arc;
 
 use mezzo_apps_model::{App, PathId, ProjectMount, SAVE_ANONYMOUS_VOLUMES, VolumeKey};
+use mezzo_harms::{Harm, HarmKind};
 
 use super::mounts::distinct_indexes;
 use super::{Plan, Transition};
@@ -35,12 +36,12 @@ impl<'a> VolumeEffects<'a> {
         sentences
     }
 
-    /// Returns the effects that need force.
-    pub fn losses(plan: &'a Plan, catalog: &'a Catalog, stored: &'a ProjectVolumes) -> Vec<String> {
+    /// Returns the effects that need a confirmation.
+    pub fn harms(plan: &'a Plan, catalog: &'a Catalog, stored: &'a ProjectVolumes) -> Vec<Harm> {
         let projects = VolumeEffects::by_project(plan, catalog, stored);
-        let losses =
+        let harms =
             projects.iter().flat_map(|own| [own.lost_schedules(), own.left_image_volumes()]);
-        losses.flatten().collect()
+        harms.flatten().collect()
     }
 
     fn by_project(plan: &'a Plan, catalog: &'a Catalog, stored: &'a ProjectVolumes) -> Vec<Self> {
@@ -163,7 +164,7 @@ impl<'a> VolumeEffects<'a> {
     }
 
     /// Names the volumes that stay in use, but whose only schedule of backups leaves with an app.
-    fn lost_schedules(&self) -> Option<String> {
+    fn lost_schedules(&self) -> Option<Harm> {
         let removed = self.apps.iter().filter(|(_, new)| new.is_none()).filter_map(|(old, _)| *old);
         let mut lost = keys_of(removed.filter(|app| app.mezzo.backup.is_some()));
         if lost.is_empty() {
@@ -180,14 +181,17 @@ impl<'a> VolumeEffects<'a> {
         lost.retain(|key| sets.iter().any(|set| set.volumes.contains(key)));
 
         let names = list(lost)?;
-        Some(format!(
-            "the backups of {names} end, because only a removed app has a schedule; to continue them, give an app that mounts these volumes a schedule with --backup or x-mezzo.backup"
-        ))
+        let message =
+            format!("the backups of {names} end, because only a removed app has a schedule");
+        let remedy = "to continue them, give an app that mounts these volumes a schedule with \
+                      --backup or x-mezzo.backup";
+        let harm = Harm::new(HarmKind::LostProtection, &self.project, message);
+        Some(harm.remedy(remedy).implied_by_force())
     }
 
     /// Names the `VOLUME`s without whose data an app would start, for example because its new image
     /// has another path. No file or flag of the user names these mounts.
-    fn left_image_volumes(&self) -> Option<String> {
+    fn left_image_volumes(&self) -> Option<Harm> {
         let used = self
             .volumes
             .values()
@@ -210,16 +214,14 @@ impl<'a> VolumeEffects<'a> {
         }
 
         let names = list(names)?;
-        Some(format!(
-            "new instances start without the data in {names}, because these VOLUMEs are no longer mounted; to take the data along, use `mezzo app volumes export` and `import`"
-        ))
+        let message = format!(
+            "new instances start without the data in {names}, because these VOLUMEs are no longer mounted"
+        );
+        let remedy = "to take the data along, use `mezzo app volumes export` and `import`";
+        Some(Harm::new(HarmKind::DataLoss, &self.project, message).remedy(remedy))
     }
 
     fn warnings(&self) -> Vec<String> {
-        let is_file = self.plan.named().next().is_some();
-        let others = self.other_apps().filter(|other| is_file && other.instances > 0);
-        let others = Vec::from_iter(others.map(|other| other.carried_over(&[])));
-
         let mut warnings = Vec::new();
         for &(old, new) in &self.apps {
             let Some(app @ App { id, .. }) = new else { continue };
@@ -229,13 +231,6 @@ impl<'a> VolumeEffects<'a> {
             if old.is_some_and(changes_owners) && app.has_mounts() {
                 warnings.push(format!(
                     "warning: {id} may be unable to open its data, because privileged and ordinary containers see different owners"
-                ));
-            }
-            if old.is_none()
-                && let Some(name) = others.iter().find_map(|other| app.volume_written_with(other))
-            {
-                warnings.push(format!(
-                    "warning: {id} writes to the volume {name} beside an app that the file lacks; --prune removes such a service first"
                 ));
             }
         }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use mezzo_apps_model::project::{Outcome, Release, ReleaseId, ReleaseKind};
+use mezzo_apps_model::project::{Origin, Outcome, Release, ReleaseId, ReleaseKind};
 use mezzo_apps_model::{PathId, Timestamp};
 use serde::{Deserialize, Serialize};
 
@@ -16,6 +16,12 @@ pub(crate) struct Record {
     pub release: Release,
     /// The way back to the previous stored release.
     pub undo: BTreeMap<PathId, Undo>,
+    /// The time at which the author's command began, if that was before the release.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub began_at: Option<Timestamp>,
+    /// The place from which the project was last applied.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub origin: Option<Origin>,
     pub reaction: Reaction,
     /// True if none of the apps had worked before, so that the release has nothing to return to.
     pub is_first: bool,

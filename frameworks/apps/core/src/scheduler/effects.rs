@@ -1,21 +1,82 @@
-//! The effects of a plan that the changed fields of its definitions do not show.
+//! The effects of a plan that the changed fields of its definitions do not show, and the harms of
+//! commands.
 
 use mezzo_apps_model::project::{Release, ReleaseKind};
+use mezzo_apps_model::routing::RouterSettings;
 use mezzo_apps_model::{App, Job, PathId, PluginVolume};
+use mezzo_harms::{Harm, HarmKind, name_list};
 
 use super::Scheduler;
-use crate::plan::{VolumeEffects, separations};
+use crate::plan::{VolumeEffects, only_restarts, separations};
+use crate::sets::requests::deletable;
 use crate::workload::{Workload, counted, volumes_to_reclaim};
-use crate::{Instance, OperationError, Plan};
+use crate::{Command, Error, Instance, OperationError, Plan, data_loss};
 
 impl Scheduler {
-    /// Returns one sentence for each effect. Apart from those about lost access, the sentences name
-    /// only the apps and groups of `plan`.
+    /// Returns the effects of a command that need a confirmation. Each of these commands does
+    /// nothing else, so force implies its harms.
+    ///
+    /// # Errors
+    /// The command would delete or replace volumes, and would be refused anyway.
+    pub fn harms_of(&self, command: &Command) -> Result<Vec<Harm>, Error> {
+        let loss = |owner: &PathId, message: String| Harm::new(HarmKind::DataLoss, owner, message);
+
+        let mut harms = Vec::new();
+        match command {
+            Command::DeleteVolumes(ids) => {
+                for id in ids {
+                    let volume = deletable(id, &self.sets, &self.cx)?;
+                    harms.push(loss(&volume.key.project, data_loss::of_project_volume(volume)));
+                }
+            }
+            Command::DeleteKeptVolumes(app) => {
+                let kept = self.deletable_kept(app)?.into_iter();
+                harms.extend(kept.flat_map(data_loss::of_reservation).map(|text| loss(app, text)));
+            }
+            Command::Replace { app, index } => {
+                let losses = self.losses_of_replacing(app, *index)?;
+                harms.extend(losses.into_iter().map(|text| loss(app, text)));
+            }
+            Command::RemoveBackupStorage(role) => harms.extend(self.backups_without_storage(role)),
+            Command::ConfigureRouters { settings, .. } => harms.extend(self.closed_ports(settings)),
+            _ => {}
+        }
+        Ok(harms.into_iter().map(Harm::implied_by_force).collect())
+    }
+
+    fn backups_without_storage(&self, role: &str) -> Option<Harm> {
+        self.backup_storage(role)?;
+        let mut apps = self.catalog.apps(&PathId::root());
+        if !apps.any(|app| app.role == role && app.mezzo.backup.is_some()) {
+            return None;
+        }
+
+        let message = format!("the scheduled backups of the apps of the role {role} fail");
+        let remedy = "to end them first, run `mezzo app update NAME --backup off`";
+        Some(Harm::new(HarmKind::LostProtection, role, message).remedy(remedy))
+    }
+
+    fn closed_ports(&self, settings: &RouterSettings) -> Option<Harm> {
+        let open = &self.catalog.router_settings().tcp_ports;
+        let closed = self.catalog.all_routes().filter_map(|(app, route)| {
+            let port = route.port.filter(|port| open.contains(*port))?;
+            (!settings.tcp_ports.contains(port)).then(|| format!("port {port} of {}", app.id))
+        });
+
+        let message = format!("the routers close {}", name_list(closed)?);
+        let remedy = "to keep these ports, add them to --tcp-ports";
+        Some(Harm::new(HarmKind::Downtime, "routers", message).remedy(remedy))
+    }
+
+    /// Returns one sentence for each effect that is no harm. The sentences name only the apps and
+    /// groups of `plan`.
     pub fn effects(&self, plan: &Plan, force: bool) -> Vec<String> {
         let mut effects = Vec::new();
         for (id, group) in &plan.groups {
             if group.old.is_some() && group.new.is_some() {
                 effects.push(format!("the settings of the group {id} change"));
+            } else if group.new.is_none() && self.projects.is_project(id) {
+                effects.push(format!("{id}: remove, with the list of its releases"));
             }
         }
 
@@ -42,6 +103,8 @@ impl Scheduler {
 
             if let (Some(old), None) = (&transition.old, &transition.new) {
                 effects.push(format!("{id}: remove"));
+                let run = self.workloads.get(id).and_then(Workload::first_active_run);
+                effects.extend(run.map(|run| format!("run {} of {id} is stopped", run.number)));
                 if old.is_resident() && !plan.destroys_volumes && !is_carried {
                     effects.push(kept_volumes(id));
                 }
@@ -91,10 +154,19 @@ impl Scheduler {
             }
         }
 
-        effects.extend(VolumeEffects::of(plan, &self.catalog, &self.cx.volumes));
+        match &plan.removal {
+            Some(removal) => {
+                effects.extend(removal.effects());
+                let kept = self.cx.kept.within(&removal.id).map(|kept| &kept.instance.app);
+                for sentence in kept.map(kept_volumes) {
+                    if !effects.contains(&sentence) {
+                        effects.push(sentence);
+                    }
+                }
+            }
+            None => effects.extend(VolumeEffects::of(plan, &self.catalog, &self.cx.volumes)),
+        }
         effects.extend(self.effects_on_project(plan, force));
-        let label = if force { "warning" } else { "needs --force once" };
-        effects.extend(plan.losses.iter().map(|loss| format!("{label}: {loss}")));
 
         let warnings = [self.route_warnings(plan), separations(plan, &self.catalog)].concat();
         for warning in warnings.iter().chain(&plan.warnings) {
@@ -167,14 +239,8 @@ impl Scheduler {
             self.projects.history_of(id)?.iter().find(|record| record.undo.contains_key(id))?;
         let before = self.catalog.app_version(id, last.undo[id].version()?)?;
         let current = self.catalog.app(id)?;
-        // A restart changes only the parts that no file has.
-        let restarted = App {
-            secret_versions: current.secret_versions.clone(),
-            image_digests: current.image_digests.clone(),
-            ..App::clone(&before)
-        };
         let Release { kind, number, author, .. } = &last.release;
-        if *kind != ReleaseKind::Update || restarted.same_release(current) {
+        if *kind != ReleaseKind::Update || only_restarts(current, &before) {
             return None;
         }
 

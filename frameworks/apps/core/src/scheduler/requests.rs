@@ -9,6 +9,7 @@ use mezzo_apps_model::built::{KeepImage, KeptImage};
 use mezzo_apps_model::project::Outcome;
 use mezzo_apps_model::{App, Definitions, Invalid, PathId};
 use mezzo_builds::BuiltImage;
+use mezzo_harms::Confirmation;
 use mezzo_types::Now;
 
 use super::{Scheduler, may_return};
@@ -16,8 +17,7 @@ use crate::chronicle::changes;
 use crate::chronicle::commands::Description;
 use crate::context::Context;
 use crate::plan::{
-    Basis, CarryOver, Draft, ImageChoice, LostAccess, MissingImage, ProjectMounts, ReleasePlan,
-    VolumeEffects,
+    Basis, CarryOver, Draft, Harms, ImageChoice, MissingImage, ProjectMounts, ReleasePlan, Removal,
 };
 use crate::projects::Record;
 use crate::workload::Workload;
@@ -49,6 +49,8 @@ impl Scheduler {
         release.is_restart = matches!(change, Change::Restart(_));
         let mut reverts = None;
         let mut victims = Vec::new();
+        let mut removal = None;
+        let mut warnings = Vec::new();
         let destroys_volumes = matches!(change, Change::RemoveApp(_) | Change::RemoveGroup(_));
 
         match change {
@@ -61,8 +63,16 @@ impl Scheduler {
             }
             Change::RemoveApp(id) => draft.remove_app(&id)?,
             Change::RemoveGroup(id) => draft.remove_group(&id)?,
+            Change::Remove { id, deletes_data } => {
+                let Scheduler { projects, sets, cx, .. } = self;
+                removal = Some(Removal::plan(id, deletes_data, &mut draft, projects, sets, cx)?);
+            }
             Change::Restart(ids) => self.restart(&mut draft, &ids)?,
             Change::ScaleGroup(id, factor) => draft.scale_group(&id, factor)?,
+            Change::ScaleProject(id, factor) => {
+                let apps = self.projects.apps(&id, &self.catalog);
+                warnings = draft.scale_project(&id, apps, factor)?;
+            }
             Change::RevertGroup(id, version) => draft.revert_group(&id, version)?,
             Change::RollBack(id) => {
                 draft.roll_back(
@@ -102,6 +112,27 @@ impl Scheduler {
             Change::RemoveRoutes(claim) => draft.remove_routes(&claim)?,
         }
 
+        let mut plan = self.finish_plan(draft, release, request)?;
+        plan.reverts = reverts;
+        plan.victims = victims;
+        plan.destroys_volumes =
+            destroys_volumes || removal.as_ref().is_some_and(Removal::deletes_data);
+        plan.removal = removal;
+        plan.warnings.extend(warnings);
+
+        let Scheduler { catalog, projects, workloads, cx, .. } = self;
+        let harms = Harms { plan: &plan, request, catalog, projects, workloads, may_view_role };
+        plan.harms = harms.list(cx);
+        Ok(plan)
+    }
+
+    /// Chooses the images of a request's draft, and validates the draft.
+    fn finish_plan(
+        &self,
+        mut draft: Draft,
+        release: ReleasePlan,
+        request: &Request,
+    ) -> Result<Plan, Error> {
         for app in draft.apps.values().flatten() {
             self.check_remaining_replicas(app)?;
         }
@@ -128,17 +159,8 @@ impl Scheduler {
             transition.checks_responses = is_native;
         }
 
-        let isolate_roles = self.cx.network.as_ref().is_some_and(|network| network.isolate_roles);
-        let lost_access = LostAccess::of(&plan, &self.catalog, isolate_roles, may_view_role);
-        let mut losses = Vec::from_iter(CarryOver::lost_files(&plan, &self.workloads));
-        losses.extend(lost_access.map(|lost| lost.to_string()));
-        losses.extend(VolumeEffects::losses(&plan, &self.catalog, &self.cx.volumes));
-
         Ok(Plan {
-            losses,
-            reverts,
-            destroys_volumes,
-            victims,
+            confirmation: request.confirmation.clone(),
             is_native,
             must_start: request.must_start,
             image_query: images.query,
@@ -259,8 +281,8 @@ impl Scheduler {
     }
 
     /// Stores the definitions of a plan, and starts its deployment. `force` takes its apps out of
-    /// the deployments that have locked them. The scheduler must not have changed since
-    /// [`plan`](Self::plan).
+    /// the deployments that have locked them, and confirms the harms of a request to `/v2`. The
+    /// scheduler must not have changed since [`plan`](Self::plan).
     pub fn deploy(&mut self, now: Now, plan: Plan, force: bool) -> Result<Arc<Plan>, Error> {
         self.cx.now = now;
         plan.check_images()?;
@@ -272,13 +294,16 @@ impl Scheduler {
 
         if !force && let Some(record) = self.blocking_release(&plan) {
             let author = record.release.author.clone();
-            return Err(Error::Releasing { release: record.id(), author });
+            let running = record.pending.iter().filter_map(|id| self.deployments.of(id));
+            let ids = BTreeSet::from_iter(running.map(|deployment| deployment.plan().id));
+            let deployments = ids.into_iter().collect();
+            return Err(Error::Releasing { release: record.id(), author, deployments });
         }
         if !force && plan.apps.keys().any(|id| self.is_locked(id, &plan)) {
             return Err(Error::Locked(conflicts.into_iter().collect()));
         }
-        if !force && !plan.losses.is_empty() {
-            return Err(Error::Losses(plan.losses));
+        if plan.is_native || !force {
+            plan.confirmation.check(&plan.harms)?;
         }
         if conflicts.is_empty() && !only_joins {
             self.check_deployments(&plan)?;
@@ -292,14 +317,29 @@ impl Scheduler {
         } else {
             "a later change replaced it"
         };
-        if plan.destroys_volumes {
+        if plan.destroys_volumes || plan.removal.is_some() {
             for id in plan.apps.keys() {
                 self.kill_strays(id);
             }
         }
         let plan = self.start(plan, reason);
         self.settle();
+
+        if !plan.deleted_volumes().is_empty() {
+            self.delete_volumes_of(&plan);
+        }
         Ok(plan)
+    }
+
+    /// Deletes the volumes whose last users a plan has removed.
+    fn delete_volumes_of(&mut self, plan: &Plan) {
+        let ids = Vec::from_iter(plan.deleted_volumes().iter().map(|volume| volume.id.clone()));
+        let author = plan.release.as_ref().and_then(|release| release.author.as_deref());
+
+        let description = Description::of_volumes(&ids, "deleted", &self.cx.volumes);
+        sets::requests::delete(&ids, &mut self.cx);
+        description.record(author, &self.catalog, &mut self.cx);
+        self.settle();
     }
 
     /// Carries out a command, and returns the apps that it has changed.
@@ -308,8 +348,10 @@ impl Scheduler {
         now: Now,
         command: Command,
         author: Option<&str>,
+        confirmation: &Confirmation,
     ) -> Result<Vec<PathId>, Error> {
         self.cx.now = now;
+        confirmation.check(&self.harms_of(&command)?)?;
         let description = Description::of(&command, &self.deployments, &self.cx.volumes);
 
         match command {
@@ -317,7 +359,7 @@ impl Scheduler {
             Command::Adopt(id) => self.adopt(&id)?,
             Command::Discard(id) => self.discard(&id)?,
             Command::DeleteKeptVolumes(id) => self.delete_kept_volumes(&id)?,
-            Command::DeleteVolumes(ids) => sets::requests::delete(&ids, &self.sets, &mut self.cx)?,
+            Command::DeleteVolumes(ids) => sets::requests::delete(&ids, &mut self.cx),
             Command::KeepVolumes(ids, listing) => {
                 sets::requests::keep(&ids, &listing, &self.sets, &mut self.workloads, &mut self.cx)?
             }

@@ -7,17 +7,19 @@ use mezzo_apps_model::built::{ImageLookup, ImageUsage, KeptImage, LostImage, Sou
 use mezzo_apps_model::project::{Project, ReleaseId};
 use mezzo_apps_model::{App, PathId, Stored, Timestamp};
 use mezzo_builds::BuiltImage;
+use mezzo_harms::{Action, Impact};
 use mezzo_toolkit::{Mismatch, Rejections, mark_gone_advice};
 use mezzo_types::{AgentId, FrameworkId, Now};
 
 use super::Scheduler;
+use crate::impact::Forecast;
 use crate::projects::Record;
 use crate::sets::Report;
 use crate::volume_writers::Writer;
 use crate::workload::{Workload, counted};
 use crate::{
-    Catalog, Deployment, DeploymentId, Error, Failure, ImageAgents, Instance, InstanceId, Plan,
-    QueueEntry,
+    Catalog, Deployment, DeploymentId, Error, Failure, ImageAgents, Instance, InstanceId, Listing,
+    Plan, QueueEntry,
 };
 
 impl Scheduler {
@@ -87,18 +89,41 @@ impl Scheduler {
         self.workloads.instance(id).filter(|instance| !instance.is_idle() || instance.is_resident())
     }
 
-    /// Returns the instances that a drain of `agent` stops without starting them on another agent
-    /// first.
-    pub fn pinned(&self, agent: &AgentId) -> Vec<api::PinnedInstance> {
-        let pinned = self.cx.agents.instances(agent).into_iter().filter_map(|id| {
-            let workload = self.workloads.get(&id.app)?;
-            let instance = workload.instance(&id)?;
-            let reason = workload.pin(instance, &self.cx)?;
-            Some(api::PinnedInstance { app: id.app, index: instance.index, reason })
-        });
-        let mut pinned = Vec::from_iter(pinned);
-        pinned.sort_by_key(|instance| (instance.app.clone(), instance.index));
-        pinned
+    /// Returns the effects that an operator's action would have on apps. The result names only the
+    /// apps and projects that `may_view` accepts.
+    pub fn impact(
+        &self,
+        now: Now,
+        action: &Action,
+        listing: Option<&Listing>,
+        may_view: &dyn Fn(&PathId) -> bool,
+    ) -> Impact {
+        let Scheduler { workloads, cx, .. } = self;
+        Forecast { scheduler: self, workloads, cx, now, listing, may_view }.of(action)
+    }
+
+    /// Returns the stored versions of an app, newest first.
+    pub fn versions(&self, id: &PathId) -> Vec<api::Version> {
+        let records = self.projects.history_of(id).map(|all| Vec::from_iter(all.iter()));
+        let failure =
+            self.workloads.get(id).filter(|own| own.releases().conditions.failure.is_some());
+        let failing = failure.map(|own| own.app().config_version());
+
+        let mut versions = Vec::new();
+        let mut oldest_later_release = None;
+        for app in self.catalog.versions(id).filter_map(|time| self.catalog.app_version(id, time)) {
+            let release = app.config_version();
+            // Only a release that has never worked is followed by the instances of an older release.
+            let is_undone = oldest_later_release.is_some_and(|later| later < release);
+            let has_failed_project = records.iter().flatten().any(|record| {
+                record.release.time == release && record.release.outcome.is_failure()
+            });
+
+            let failed = is_undone || has_failed_project || failing == Some(release);
+            versions.push(api::Version { version: app.version, failed });
+            oldest_later_release = oldest_later_release.into_iter().chain([release]).min();
+        }
+        versions
     }
 
     /// Returns whether an app has no ready instance, although it is neither stopped, asleep nor
@@ -238,11 +263,7 @@ impl Scheduler {
         let id = holder.unwrap_or_else(|| id.clone());
         let releases =
             self.projects.history(&id).iter().map(|record| record.release.clone()).collect();
-        let mut inner = Vec::new();
-        if self.projects.is_project(&id) {
-            let groups = self.catalog.groups(&id).skip(1).map(|group| group.id.clone());
-            inner.extend(groups.filter(|group| self.projects.is_project(group)));
-        }
+        let inner = self.projects.inner(&id, &self.catalog);
         let rollback_target = self.default_target(&id, false).ok();
         Project { id, releases, inner, rollback_target }
     }

@@ -6,7 +6,7 @@ use mezzo_apps_model::api::{Volume, VolumeState};
 use mezzo_apps_model::backup::{Operation, RoleStorage, SetBackups};
 use mezzo_apps_model::{App, Invalid, PathId, Timestamp};
 use mezzo_toolkit::{Operator, OwnedVolume, Placement};
-use mezzo_types::Now;
+use mezzo_types::{AgentId, Now};
 
 use super::Scheduler;
 use crate::contest::Contest;
@@ -15,7 +15,7 @@ use crate::sets::requests::{SetReplacement, check_agent};
 use crate::workload::Workload;
 use crate::{
     Error, Goal, Instance, InstanceId, Irreplaceable, Listing, ProjectVolume, VolumeError,
-    VolumeStanding, successors, transfers, volume_deletions,
+    VolumeId, VolumeStanding, successors, transfers, volume_deletions,
 };
 
 impl Scheduler {
@@ -60,6 +60,21 @@ impl Scheduler {
         volumes.extend(self.listed_project_volumes(id));
         volumes.sort_by(|left, right| (&left.app, left.index).cmp(&(&right.app, right.index)));
         volumes
+    }
+
+    /// Returns the ids of all volumes whose records name `agent`.
+    pub(crate) fn volumes_on(&self, agent: &AgentId) -> Vec<VolumeId> {
+        let root = PathId::root();
+        let instances = self.workloads.iter().flat_map(Workload::instances);
+        let resident = instances.filter(|instance| instance.is_resident()).map(KeptReservation::of);
+
+        let mut ids = Vec::from_iter(self.cx.volumes.on_agent(agent).map(|own| own.id.clone()));
+        for reservation in resident.chain(self.cx.kept.within(&root).cloned()) {
+            if reservation.agent.id == *agent {
+                ids.extend(reservation.volume_ids());
+            }
+        }
+        ids
     }
 
     /// Describes the projects' volumes in the group `id`, or those that the app `id` mounts.
@@ -156,20 +171,27 @@ impl Scheduler {
         self.operations.storages()
     }
 
-    pub(super) fn delete_kept_volumes(&mut self, app: &PathId) -> Result<(), Error> {
+    /// Returns the kept volumes of an app that a user may delete.
+    pub(super) fn deletable_kept(&self, app: &PathId) -> Result<Vec<&KeptReservation>, Error> {
         // The tasks of a held app may still use these volumes.
         if self.is_held(app) {
             return Err(Error::Held(app.clone()));
         }
 
         let contests = self.contests(app);
-        let cx = &mut self.cx;
-        let mut ids = Vec::from_iter(cx.kept.of_app(app).map(|kept| kept.instance.clone()));
-        ids.retain(|id| !contests.iter().any(|contest| contest.contains(id)));
-        if ids.is_empty() {
+        let mut kept = Vec::from_iter(self.cx.kept.of_app(app));
+        kept.retain(|kept| !contests.iter().any(|contest| contest.contains(&kept.instance)));
+        if kept.is_empty() {
             return Err(Error::NoKeptVolumes(app.clone()));
         }
+        Ok(kept)
+    }
 
+    pub(super) fn delete_kept_volumes(&mut self, app: &PathId) -> Result<(), Error> {
+        let kept = self.deletable_kept(app)?;
+        let ids = Vec::from_iter(kept.iter().map(|kept| kept.instance.clone()));
+
+        let cx = &mut self.cx;
         for id in ids {
             if let Some(kept) = cx.kept.remove(&id, &mut cx.store) {
                 // A later task would show that the volumes got a new use after the backup.
@@ -267,11 +289,6 @@ impl Scheduler {
         let host = instance.agent.name();
 
         let mut effects = vec![format!("{app} starts instance {index} with empty volumes")];
-        for OwnedVolume { name, size_mb, .. } in &instance.disks {
-            effects.push(format!(
-                "{app} loses the data in its volume '{name}' on {host} ({size_mb} MiB)"
-            ));
-        }
         effects.push(format!(
             "the old files and their reserved resources are kept until `mezzo app volumes rm {app} --force`"
         ));
@@ -281,6 +298,25 @@ impl Scheduler {
             ));
         }
         Ok(effects)
+    }
+
+    /// Returns one sentence for each volume that [`Command::Replace`](crate::Command::Replace)
+    /// gives up.
+    pub(super) fn losses_of_replacing(
+        &self,
+        app: &PathId,
+        index: u32,
+    ) -> Result<Vec<String>, Error> {
+        if let Some(replacement) = SetReplacement::of(app, index, &self.sets, &self.cx)? {
+            return Ok(replacement.losses);
+        }
+
+        let instance = self.replaceable(app, index)?;
+        let host = instance.agent.name();
+        let losses = instance.disks.iter().map(|OwnedVolume { name, size_mb, .. }| {
+            format!("{app} loses the data in its volume '{name}' on {host} ({size_mb} MiB)")
+        });
+        Ok(losses.collect())
     }
 
     pub(super) fn replace(&mut self, app: &PathId, index: u32) -> Result<(), Error> {

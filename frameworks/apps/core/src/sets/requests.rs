@@ -13,20 +13,25 @@ use crate::{
     Error, Irreplaceable, Listing, ProjectVolume, VolumeError, VolumeId, VolumeStanding, successors,
 };
 
-/// Deletes volumes with their data, once their stopping tasks have ended.
-pub(crate) fn delete(ids: &[VolumeId], sets: &Sets, cx: &mut Context) -> Result<(), Error> {
-    for id in ids {
-        let volume = existing(id, cx)?;
-        check_holds(id.project(), cx)?;
-        if let Some(user) = sets.users(volume).into_iter().next() {
-            return Err(VolumeError::Mounted { key: volume.key.clone(), user }.into());
-        }
+/// Returns a volume that a user may delete.
+pub(crate) fn deletable<'a>(
+    id: &VolumeId,
+    sets: &Sets,
+    cx: &'a Context,
+) -> Result<&'a ProjectVolume, Error> {
+    let volume = existing(id, cx)?;
+    check_holds(id.project(), cx)?;
+    match sets.users(volume).into_iter().next() {
+        Some(user) => Err(VolumeError::Mounted { key: volume.key.clone(), user }.into()),
+        None => Ok(volume),
     }
+}
 
+/// Deletes [`deletable`] volumes with their data, once their stopping tasks have ended.
+pub(crate) fn delete(ids: &[VolumeId], cx: &mut Context) {
     for id in ids {
         cx.volumes.set_standing(id, VolumeStanding::Deleted, &mut cx.store);
     }
-    Ok(())
 }
 
 /// Gives volumes their names, and restarts the tasks that mount the names.
@@ -137,6 +142,8 @@ pub(crate) struct SetReplacement {
     members: BTreeSet<PathId>,
     /// One sentence for each effect.
     pub effects: Vec<String>,
+    /// One sentence for each volume that is given up.
+    pub losses: Vec<String>,
 }
 
 impl SetReplacement {
@@ -161,13 +168,15 @@ impl SetReplacement {
         for (member, index) in set.instances().filter(|(member, _)| member.mezzo.job.is_none()) {
             effects.push(format!("{} starts instance {index} with empty volumes", member.id));
         }
+
+        let mut losses = Vec::new();
         let volumes = set.volumes.iter().flat_map(|key| cx.volumes.named(key));
         for ProjectVolume { id, key, role, agent, .. } in volumes.filter(|old| old.claims_name()) {
             if *role != app.role {
                 return Err(VolumeError::OtherRole(key.clone()).into());
             }
             let host = agent.name();
-            effects.push(format!(
+            losses.push(format!(
                 "{group} loses the data in its volume '{key}' on {host} (ID {})",
                 id.short()
             ));
@@ -178,7 +187,7 @@ impl SetReplacement {
         ));
 
         let members = set.apps().map(|member| member.id.clone()).collect();
-        Ok(Some(SetReplacement { keys: set.volumes.clone(), members, effects }))
+        Ok(Some(SetReplacement { keys: set.volumes.clone(), members, effects, losses }))
     }
 
     /// Warns if `app` is a job that has prepared the old data. Such a job does not run by itself,

@@ -1,6 +1,6 @@
 //! Storages, backups and their schedules.
 
-use mezzo_apps_core::{Change, Command, OperationRequest, Source};
+use mezzo_apps_core::{Change, Command, Error, OperationRequest, Source};
 use mezzo_apps_model::backup::{ForgetBackups, Phase, StartBackup};
 use mezzo_apps_model::{App, BackupMode};
 use mezzo_backups::{Action, ErrorKind, Kind, Step};
@@ -458,7 +458,8 @@ fn rename_needs_force_if_it_ends_the_schedule_of_a_mounted_volume() {
     let refusal = rename(writer("/shop/postgres", &["files"])).unwrap_err().to_string();
     assert!(refusal.contains("the backups of files end"), "{refusal}");
     rename(scheduled("/shop/postgres", json!("@daily"))).unwrap();
-    rename(scheduled(DB, json!("off"))).unwrap();
+    let Err(Error::Unconfirmed(off)) = rename(scheduled(DB, json!("off"))) else { panic!() };
+    assert_eq!(off.0[0].implied_by, Some(mezzo_harms::ImpliedBy::Request));
 }
 
 #[test]

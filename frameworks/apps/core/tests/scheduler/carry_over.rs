@@ -269,11 +269,14 @@ fn export_does_not_stop_a_task_that_has_the_only_copy() {
 }
 
 #[test]
-fn replacing_a_task_with_files_in_an_anonymous_volume_needs_force() {
+fn replacing_a_task_with_files_in_an_anonymous_volume_needs_a_confirmation() {
     let mut world = with_image_volume(1);
     let changed = [service("db", &[], json!({"cmd": "v2"}))];
     let error = world.apply(&changed).unwrap_err().to_string();
-    assert!(error.contains("--force") && error.contains("lose their files at db:/log"), "{error}");
+    assert!(
+        error.contains("=dataLoss") && error.contains("lose their files at db:/log"),
+        "{error}"
+    );
 
     release(&mut world, &changed);
     assert_eq!(world.commands(DB), ["v2"]);

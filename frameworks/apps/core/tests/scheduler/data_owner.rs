@@ -249,14 +249,15 @@ pub fn keep(world: &mut World, volume: &ProjectVolume) -> bool {
     is_kept
 }
 
-/// Replaces a set. Only the volumes that the plan names may lose their names.
+/// Replaces a set. Only the volumes that the harms name may lose their names.
 pub fn replace(world: &mut World, app: &PathId, index: u32) -> bool {
-    let Ok(effects) = world.scheduler.effects_of_replacing(app, index) else { return false };
+    let command = Command::Replace { app: app.clone(), index };
+    let Ok(harms) = world.scheduler.harms_of(&command) else { return false };
     allow_stops(world);
-    world.execute(Command::Replace { app: app.clone(), index }).unwrap();
+    world.execute(command).unwrap();
 
     for volume in volumes(world) {
-        let is_named = effects.concat().contains(&format!("'{}'", volume.key));
+        let is_named = harms.iter().any(|harm| harm.message.contains(&format!("'{}'", volume.key)));
         if is_named && volume.standing == VolumeStanding::Replaced {
             world.ledger().retire(volume.id.as_str());
         }

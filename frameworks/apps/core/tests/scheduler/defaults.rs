@@ -335,7 +335,7 @@ fn app_of_0_3_keeps_its_values_until_it_gets_a_volume() {
     // After a rollback, the app is named again, and the same command repairs it.
     let mut roll_back =
         |force| world.request(Change::RollBackApp(id(DB), None), by_ann(Source::Command), force);
-    assert!(matches!(roll_back(false), Err(Error::Losses(_))));
+    assert!(matches!(roll_back(false), Err(Error::Unconfirmed(_))));
     roll_back(true).unwrap();
     world.run(90.0);
     assert_eq!(UnkeptVolumes::of(&stored(&world), image).unwrap().paths, ["/data"]);
@@ -344,7 +344,7 @@ fn app_of_0_3_keeps_its_values_until_it_gets_a_volume() {
 }
 
 #[test]
-fn change_that_leaves_the_data_of_a_volume_behind_needs_force() {
+fn change_that_leaves_the_data_of_a_volume_behind_needs_a_confirmation() {
     let next_image = json!({"container": {"docker": {"image": "db:2"}}});
     let temporary = json!({"mezzo": {"imageVolumes": {"temporary": ["/data"]}}});
     for (way, body, declared, is_refused) in [
@@ -360,7 +360,7 @@ fn change_that_leaves_the_data_of_a_volume_behind_needs_force() {
 
         let change = change(&world, way, body.clone()).unwrap();
         let outcome = world.request(change, by_ann(Source::Command), false);
-        assert_eq!(matches!(outcome, Err(Error::Losses(_))), is_refused, "{body}");
+        assert_eq!(matches!(outcome, Err(Error::Unconfirmed(_))), is_refused, "{body}");
     }
 }
 

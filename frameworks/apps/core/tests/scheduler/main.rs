@@ -27,6 +27,7 @@ mod gangs;
 mod gate;
 mod growth;
 mod handovers;
+mod harms;
 mod https;
 mod image_stores;
 mod images;

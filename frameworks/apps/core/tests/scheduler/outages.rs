@@ -198,8 +198,8 @@ fn drain_lists_instances_that_cannot_move() {
     let mut world = every_kind();
     world.put(&[app("/tied", 1, json!({"constraints": [["hostname", "CLUSTER", "host0"]]}))]);
     world.run(1.0);
-    let pinned = world.scheduler.pinned(&(&world.cluster.agents[0].id).into());
-    let apps = Vec::from_iter(pinned.iter().map(|instance| instance.app.as_str()));
+    let pinned = world.impact_of_drain(0).stopped;
+    let apps = Vec::from_iter(pinned.iter().map(|instance| instance.name.as_str()));
     assert_eq!(apps, ["/db", "/job", "/node", "/tied"]);
 }
 

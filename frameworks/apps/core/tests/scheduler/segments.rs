@@ -298,7 +298,7 @@ fn first_segments_need_force_only_if_a_client_loses_access() {
             outcome.unwrap();
             continue;
         };
-        let Err(error @ Error::Losses(_)) = outcome else { panic!("{outcome:?}") };
+        let Err(error @ Error::Unconfirmed(_)) = outcome else { panic!("{outcome:?}") };
         assert!(error.to_string().contains(expected), "{error}");
 
         release(&mut world, &isolated);

@@ -324,7 +324,7 @@ fn drain_moves_no_member_of_a_set() {
     let mut world = shop(2);
     let before = world.views(DB);
     let home = agent_of(&world, DB);
-    assert_eq!(world.scheduler.pinned(&(&world.cluster.agents[home].id).into()).len(), 2);
+    assert_eq!(world.impact_of_drain(home).stopped.len(), 2);
 
     world.cluster.set_draining(home, true);
     world.run(60.0);

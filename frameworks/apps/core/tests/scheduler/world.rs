@@ -13,6 +13,7 @@ use mezzo_apps_model::api::{DeploymentState, Progress, StartRun};
 use mezzo_apps_model::backup::{Operation, Phase};
 use mezzo_apps_model::routing::Counts;
 use mezzo_apps_model::{Definitions, Parser, PathId, Seconds, Settings, VolumeKey};
+use mezzo_harms::{Action, Confirmation, HarmKind, Impact};
 use mezzo_proto::v1::TaskState;
 use mezzo_proto::v1::scheduler::Call;
 use mezzo_proto::v1::task_status::Reason;
@@ -229,9 +230,12 @@ impl World {
     pub fn request(
         &mut self,
         change: Change,
-        request: Request,
+        mut request: Request,
         force: bool,
     ) -> Result<Arc<Plan>, Error> {
+        if force {
+            request.confirmation = Confirmation::of_kinds(HarmKind::ALL);
+        }
         self.trace(&change);
         let plan = self.plan(change, request).inspect_err(|error| self.trace(error))?;
         let result = self.scheduler.deploy(self.now(), plan, force);
@@ -289,6 +293,13 @@ impl World {
         Arc::new(Listing::new(self.cluster.state().get_agents.unwrap(), self.cluster.quotas()))
     }
 
+    /// Does the same as `mezzo drain --dry-run`.
+    pub fn impact_of_drain(&self, agent: usize) -> Impact {
+        let agent_id = self.cluster.agents[agent].id.value.clone();
+        let action = Action::Drain { agent_id, moves_volumes: false, together_with: Vec::new() };
+        self.scheduler.impact(self.now(), &action, Some(&self.listing()), &|_| true)
+    }
+
     /// Does the same as `mezzo app volumes keep`.
     pub fn keep(&mut self, ids: Vec<VolumeId>) -> Result<(), Error> {
         self.execute(Command::KeepVolumes(ids, self.listing()))
@@ -296,7 +307,9 @@ impl World {
 
     pub fn execute(&mut self, command: Command) -> Result<(), Error> {
         self.trace(&command);
-        let result = self.scheduler.execute(self.now(), command, Some("ann")).map(drop);
+        let confirmation = Confirmation::of_kinds(HarmKind::ALL);
+        let result =
+            self.scheduler.execute(self.now(), command, Some("ann"), &confirmation).map(drop);
         self.trace(&result);
         self.finish_round();
         result

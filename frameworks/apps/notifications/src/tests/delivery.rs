@@ -31,12 +31,12 @@ fn first_news_leaves_at_once_and_later_news_shares_a_message() {
 }
 
 #[test]
-fn target_gets_only_new_entries_of_its_role_selection_and_author() {
+fn target_gets_only_new_entries_of_its_role_and_selection() {
     let mut world = World::new();
     world.begin("/bank/old");
     world.put("ops", on_all());
     world.journal.record(world.now, note("/shop/web", Kind::Release));
-    for app in ["/shop/db", "/bank/db", HIDDEN] {
+    for app in ["/shop/db", "/bank/db"] {
         world.begin(app);
     }
 
@@ -79,7 +79,7 @@ fn failing_target_backs_off_and_has_a_problem_until_a_test_succeeds() {
     }
     assert_eq!(times, [0, 5, 15, 35, 75, 155, 315, 615, 915]);
 
-    let test = world.notifier.test(world.now, &id("shop/chat"), &world.authors).unwrap();
+    let test = world.notifier.test(world.now, &id("shop/chat")).unwrap();
     world.notifier.finish(world.now, &test.ticket, Ok(()));
     assert_eq!(world.problem(), None);
     assert_eq!(world.texts(), [DOWN]);
@@ -100,7 +100,7 @@ fn replacement_gets_undelivered_news_despite_late_answer_of_old_receiver() {
 }
 
 #[test]
-fn target_waits_while_its_record_is_unreadable_or_its_author_is_removed() {
+fn target_waits_while_its_record_is_unreadable() {
     let mut world = World::new();
     let readable = world.store.clone();
     world.store.insert(settings_key(&id("shop/chat")), Vec::new());
@@ -110,13 +110,38 @@ fn target_waits_while_its_record_is_unreadable_or_its_author_is_removed() {
     assert_eq!(world.problem(), Some(TargetError::Unreadable.to_string()));
 
     world.notifier.reread(&readable);
-    world.authors.are_removed = true;
-    assert!(world.round().is_empty());
-    assert_eq!(world.problem(), Some(TargetError::AuthorDenied.to_string()));
-
-    world.authors.are_removed = false;
     world.pass(60);
     assert_eq!(world.texts(), [DOWN]);
+}
+
+#[test]
+fn target_outlives_its_author_but_gets_no_app_outside_the_group_of_its_role() {
+    let mut world = World::new();
+    world.authors.are_removed = true;
+    world.begin("/shop/db");
+    let foreign = Subject::new(SubjectKind::App, "/bank/db", "shop");
+    world.journal.begin(world.now, "/bank/db", Note::new(foreign, Kind::Down, "reason"));
+
+    assert_eq!(world.texts(), [DOWN]);
+    assert_eq!(world.problem(), None);
+}
+
+#[test]
+fn restricted_target_gets_only_what_its_author_may_view() {
+    let mut world = World::new();
+    let mut settings = Settings::new(&id("shop/chat"), NewTarget::default(), None).unwrap();
+    settings.restrict_to_author();
+    world.notifier.put(world.now, id("shop/chat"), settings, &world.journal).unwrap();
+    world.round();
+    world.fail_over();
+
+    world.begin(HIDDEN);
+    world.begin("/shop/db");
+    assert_eq!(world.texts(), [DOWN]);
+
+    world.authors.are_removed = true;
+    world.round();
+    assert_eq!(world.problem(), Some(TargetError::AuthorDenied.to_string()));
 }
 
 #[test]
@@ -218,7 +243,7 @@ fn failed_tests_do_not_stop_the_heartbeat() {
     world.put("ops", NewTarget { heartbeat: Some("monitor".to_owned()), ..NewTarget::default() });
     for _ in 0..3 {
         world.pass(60);
-        let test = world.notifier.test(world.now, &id("ops"), &world.authors).unwrap();
+        let test = world.notifier.test(world.now, &id("ops")).unwrap();
         world.notifier.finish(world.now, &test.ticket, Err("timeout".to_owned()));
     }
     assert!(world.round().iter().any(|request| request.url == "monitor"));

@@ -52,6 +52,7 @@ impl Service {
             last_success: self.last_success.clone(),
             backups: self.backup_status(now, cx),
             effects: Vec::new(),
+            harms: Vec::new(),
         }
     }
 

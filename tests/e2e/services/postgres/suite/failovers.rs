@@ -104,7 +104,10 @@ fn last_machine_continues_after_forced_replacements() -> Result<()> {
     cluster.wait_for("db", |status| waits_because(status, "majority"))?;
 
     for node in all_nodes(&status).iter().filter(is_lost) {
-        cluster.mezzo(&format!("service node replace db {} --force", text(&node["name"])))?;
+        cluster.mezzo(&format!(
+            "service node replace db {} --force --delete-data",
+            text(&node["name"])
+        ))?;
     }
     let [primary, _] = servers(&cluster)?;
     assert_eq!(primary["id"], survivor["id"]);

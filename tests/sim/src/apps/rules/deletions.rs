@@ -1,8 +1,10 @@
-//! `deletion-requested`: a scheduler destroys a volume with data only if a user has asked for that.
+//! `deletion-requested`: a scheduler destroys a volume with data only if a user has confirmed
+//! that harm, or has sent one of the calls of Marathon that delete volumes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use mezzo_apps_core::InstanceId;
+use mezzo_apps_core::{InstanceId, VolumeId};
+use mezzo_harms::{Harm, HarmKind};
 
 use super::{Decision, owner_of};
 use crate::invariants::Failure;
@@ -22,7 +24,7 @@ struct Volume {
 #[derive(Default)]
 pub(crate) struct Deletions {
     volumes: BTreeMap<String, Volume>,
-    /// The volumes of projects that tasks have mounted. No user of this tier deletes them.
+    /// The volumes of projects that tasks have mounted, and that no user has given up.
     viewed: BTreeSet<String>,
     /// The volume of each node's latest server.
     current: BTreeMap<NodeId, String>,
@@ -35,6 +37,20 @@ impl Deletions {
     pub(crate) fn allow(&mut self, owner: &str, is_selected: impl Fn(&String) -> bool) {
         for (id, volume) in &mut self.volumes {
             volume.is_given_up |= volume.owner == owner && is_selected(id);
+        }
+    }
+
+    /// Notes the volumes that confirmed harms name by their short ids.
+    pub(crate) fn allow_confirmed(&mut self, harms: &[Harm]) {
+        let losses = Vec::from_iter(harms.iter().filter(|harm| harm.kind == HarmKind::DataLoss));
+        let is_named = |id: &str| {
+            let short = id.parse().map(|id: VolumeId| id.short());
+            short.is_ok_and(|short| losses.iter().any(|harm| harm.message.contains(&short)))
+        };
+
+        self.viewed.retain(|id| !is_named(id));
+        for (id, volume) in &mut self.volumes {
+            volume.is_given_up |= is_named(id);
         }
     }
 

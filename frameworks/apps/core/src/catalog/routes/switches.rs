@@ -127,7 +127,7 @@ impl Switches {
 }
 
 /// Returns whether `outer` matches all paths of `inner`.
-fn covers(outer: &Route, inner: &Route) -> bool {
+pub(crate) fn covers(outer: &Route, inner: &Route) -> bool {
     let rest = inner.path.strip_prefix(&outer.path);
     rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }

@@ -1,0 +1,157 @@
+//! The apps and volumes that the removal of an app or a project takes, and those that it leaves.
+
+use std::collections::BTreeSet;
+
+use mezzo_apps_model::{App, PathId};
+use mezzo_harms::{Harm, HarmKind, name_list};
+
+use super::Draft;
+use crate::context::Context;
+use crate::projects::Projects;
+use crate::sets::Sets;
+use crate::workloads::Workloads;
+use crate::{Error, ProjectVolume, VolumeStanding, data_loss};
+
+#[derive(Clone, Debug)]
+pub(crate) struct Removal {
+    pub id: PathId,
+    deletes_data: bool,
+    apps: BTreeSet<PathId>,
+    /// The stopped apps that the user may not have meant.
+    bystanders: Option<Harm>,
+    /// The volumes of projects that end with the apps.
+    pub deleted: Vec<ProjectVolume>,
+    kept: Vec<ProjectVolume>,
+}
+
+impl Removal {
+    /// Enters the removal into `draft`.
+    pub fn plan(
+        id: PathId,
+        deletes_data: bool,
+        draft: &mut Draft,
+        projects: &Projects,
+        sets: &Sets,
+        cx: &Context,
+    ) -> Result<Removal, Error> {
+        let catalog = draft.catalog;
+        let inner = projects.inner(&id, catalog);
+        let single = catalog.app(&id).map(AsRef::<App>::as_ref);
+        let apps = single.map_or_else(|| projects.apps(&id, catalog), |app| vec![app]);
+
+        // The group stays for the projects inside it.
+        if catalog.group(&id).is_some() && inner.is_empty() {
+            draft.remove_group(&id)?;
+        } else {
+            for app in &apps {
+                draft.remove_app(&app.id)?;
+            }
+        }
+
+        let mut removal = Removal {
+            bystanders: if single.is_some() { None } else { bystanders(&id, &apps, projects) },
+            apps: apps.iter().map(|app| app.id.clone()).collect(),
+            id,
+            deletes_data,
+            deleted: Vec::new(),
+            kept: Vec::new(),
+        };
+        removal.divide_volumes(single, &inner, sets, cx);
+
+        let has_volumes = !removal.deleted.is_empty() || !removal.kept.is_empty();
+        if single.is_none() && catalog.group(&removal.id).is_none() && !has_volumes {
+            return Err(Error::UnknownApp(removal.id));
+        }
+        removal.check_holds(cx)?;
+        Ok(removal)
+    }
+
+    fn divide_volumes(
+        &mut self,
+        single: Option<&App>,
+        inner: &[PathId],
+        sets: &Sets,
+        cx: &Context,
+    ) {
+        let group = single.map_or_else(|| self.id.clone(), App::volume_project);
+        let emptied = BTreeSet::from_iter(self.apps.iter().filter_map(PathId::parent));
+
+        for volume in cx.volumes.within(&group).filter(|volume| holds_data(volume)) {
+            let project = &volume.key.project;
+            let users = sets.users(volume);
+            let is_concerned = match single {
+                Some(app) => users.contains(&app.id),
+                None => !inner.iter().any(|other| project.is_within(other)),
+            };
+            if !is_concerned {
+                continue;
+            }
+
+            // A subgroup without apps may have been a project whose removal has kept its volumes.
+            let is_owned = *project == self.id || emptied.contains(project);
+            if self.deletes_data && is_owned && users.iter().all(|user| self.apps.contains(user)) {
+                self.deleted.push(volume.clone());
+            } else {
+                self.kept.push(volume.clone());
+            }
+        }
+    }
+
+    /// The tasks of a held app may mount any volume of its project.
+    fn check_holds(&self, cx: &Context) -> Result<(), Error> {
+        for (app, _) in cx.engine.holds.iter().filter(|(app, _)| !self.apps.contains(*app)) {
+            if self.deleted.iter().any(|volume| app.parent().as_ref() == Some(&volume.key.project))
+            {
+                return Err(Error::Held(app.clone()));
+            }
+        }
+        Ok(())
+    }
+
+    pub fn deletes_data(&self) -> bool {
+        self.deletes_data
+    }
+
+    pub fn harms(&self, workloads: &Workloads) -> Vec<Harm> {
+        let mut losses = Vec::from_iter(self.deleted.iter().map(data_loss::of_project_volume));
+        if self.deletes_data {
+            for workload in self.apps.iter().filter_map(|id| workloads.get(id)) {
+                losses.extend(workload.instances().flat_map(data_loss::of_instance));
+            }
+        }
+
+        let losses =
+            losses.into_iter().map(|message| Harm::new(HarmKind::DataLoss, &self.id, message));
+        losses.chain(self.bystanders.clone()).collect()
+    }
+
+    /// Returns a sentence for each volume of a project that stays.
+    pub fn effects(&self) -> impl Iterator<Item = String> {
+        self.kept.iter().map(|ProjectVolume { id, key, agent, standing, .. }| {
+            let is_replaced = *standing == VolumeStanding::Replaced;
+            let remark = if is_replaced { ", which was replaced" } else { "" };
+            let host = agent.name();
+            format!("{} keeps the volume {key} on {host} (ID {}){remark}", key.project, id.short())
+        })
+    }
+}
+
+/// The volume of an import or a move ends with that operation.
+fn holds_data(volume: &ProjectVolume) -> bool {
+    matches!(
+        volume.standing,
+        VolumeStanding::Current | VolumeStanding::Replaced | VolumeStanding::Rival
+    )
+}
+
+/// Names the apps of a group that are not the services of one project.
+fn bystanders(id: &PathId, apps: &[&App], projects: &Projects) -> Option<Harm> {
+    let ids = apps.iter().map(|app| &app.id);
+    let message = if projects.is_project(id) {
+        let names = name_list(ids.filter(|app| app.parent().as_ref() != Some(id)))?;
+        format!("the apps of the subgroups of {id} are removed too: {names}")
+    } else {
+        format!("{id} is no project, and all apps in this group are removed: {}", name_list(ids)?)
+    };
+    Some(Harm::new(HarmKind::Downtime, id, message).implied_by_force())
+}
