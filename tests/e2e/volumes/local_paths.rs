@@ -88,7 +88,7 @@ fn write_to_a_mounted_file_survives_its_replacement() -> Result<()> {
     Checkout::with(WITH_DIRECTORY, |shop| {
         shop.write("files/key", "first")?;
         shop.apply(&[])?;
-        create_app(shop, "proxy", "./files:/key:subpath=key")?;
+        create_app(shop, "proxy", "./files:/key:subpath=key --allow-second-writer")?;
 
         shop.write("files/key", "second")?;
         shop.apply(&[])?;

@@ -75,7 +75,7 @@ fn set_waits_for_its_agent_until_a_user_replaces_it() -> Result<()> {
         })?;
         // The start of a later app shows that the scheduler has had offers for the set.
         laptop.run(&["app", "create", "/shop/other/app", "--image", &shop.image, "--wait"])?;
-        laptop.run(&["app", "rm", "/shop/other/app", "--wait"])?;
+        laptop.run(&["app", "rm", "/shop/other/app", "--delete-data", "--wait"])?;
         ensure!(shop.tasks().is_empty(), "started without the data: {:?}", shop.tasks());
 
         laptop.run(&["app", "replace", "/shop/db.0", "--force"])?;

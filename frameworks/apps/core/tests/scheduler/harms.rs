@@ -39,6 +39,26 @@ fn stopped_app_becomes_a_second_writer_unless_it_has_run_beside_the_first() {
 }
 
 #[test]
+fn apps_in_separate_subpaths_are_no_second_writers() {
+    let within = |id, subpath: Option<&str>| {
+        let mut app = writer(id, 1);
+        app["mezzo"]["volumes"][0]["subpath"] = subpath.into();
+        app
+    };
+
+    for (first, second, expected) in [
+        (Some("a"), "b", false),
+        (Some("a"), "a/b", true),
+        (None, "a", true),
+        (None, ".mezzo-replaced", false),
+    ] {
+        let world = after(&[&[within("/shop/first", first)]]);
+        let adds = adds_writer(&world, within("/shop/second", Some(second))).unwrap();
+        assert_eq!(adds, expected, "{first:?} and {second}");
+    }
+}
+
+#[test]
 fn agent_that_stops_at_the_same_time_has_no_room_for_an_instance() {
     let world = World::running(2, &[app("/web", 1, json!({}))]);
     let ids = Vec::from_iter(world.cluster.agents.iter().map(|agent| agent.id.value.clone()));

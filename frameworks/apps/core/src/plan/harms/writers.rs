@@ -1,11 +1,16 @@
 //! The volumes that a plan gives a second writer. Two servers that open the same files lose writes.
 
+use std::path::Path;
+
 use mezzo_apps_model::{App, PathId, ProjectMount};
 use mezzo_harms::{Harm, HarmKind, name_list};
 use mezzo_toolkit::Operator;
 
 use super::Harms;
 use crate::Catalog;
+
+/// The subpath at which agents show the files that a release has replaced. No other mount has them.
+const REPLACED_FILES: &str = ".mezzo-replaced";
 
 pub(super) fn added(harms: &Harms) -> Vec<Harm> {
     let mut added = Vec::new();
@@ -14,29 +19,36 @@ pub(super) fn added(harms: &Harms) -> Vec<Harm> {
     {
         added.extend(old.and_then(|old| second_instance(harms, old, new)));
 
-        let is_known = |mount: &&ProjectMount| old.is_some_and(|old| is_writer(old, &mount.name));
+        let is_known = |mount: &&ProjectMount| old.is_some_and(|old| is_writer(old, mount));
         let written = new.mounts().iter().filter(|mount| !mount.read_only);
         for mount in written.filter(|mount| !is_known(mount) && !mount.is_anonymous_in(&new.id)) {
-            added.extend(second_app(harms, new, &mount.name));
+            added.extend(second_app(harms, new, mount));
         }
     }
     added
 }
 
-fn writes(app: &App, volume: &str) -> bool {
-    app.mounts().iter().any(|mount| mount.name == volume && !mount.read_only)
+/// Returns whether an app can write to any file of a mount.
+fn writes(app: &App, mount: &ProjectMount) -> bool {
+    app.mounts().iter().any(|own| own.name == mount.name && !own.read_only && overlap(own, mount))
 }
 
-fn is_writer(app: &App, volume: &str) -> bool {
-    app.instances > 0 && writes(app, volume)
+fn overlap(left: &ProjectMount, right: &ProjectMount) -> bool {
+    let [left, right] = [left, right].map(|mount| Path::new(mount.subpath.as_deref().unwrap_or("")));
+    left.starts_with(REPLACED_FILES) == right.starts_with(REPLACED_FILES)
+        && (left.starts_with(right) || right.starts_with(left))
+}
+
+fn is_writer(app: &App, mount: &ProjectMount) -> bool {
+    app.instances > 0 && writes(app, mount)
 }
 
 /// Returns whether two apps have written to a volume at the same time, in their stored versions.
-fn have_shared(catalog: &Catalog, apps: [&PathId; 2], volume: &str) -> bool {
+fn have_shared(catalog: &Catalog, apps: [&PathId; 2], mount: &ProjectMount) -> bool {
     let wrote_at = |id: &PathId, time| {
         let version = catalog.versions(id).find(|version| *version <= time);
         let app = version.and_then(|version| catalog.app_version(id, version));
-        app.is_some_and(|app| is_writer(&app, volume))
+        app.is_some_and(|app| is_writer(&app, mount))
     };
     let mut changes = apps.iter().flat_map(|id| catalog.versions(id));
     changes.any(|time| apps.iter().all(|id| wrote_at(id, time)))
@@ -49,7 +61,7 @@ fn second_instance(harms: &Harms, old: &App, new: &App) -> Option<Harm> {
     }
 
     let shared = new.mounts().iter().filter(|mount| !mount.read_only && !mount.per_replica);
-    let names = shared.map(|mount| &mount.name).filter(|name| writes(old, name));
+    let names = shared.filter(|mount| writes(old, mount)).map(|mount| &mount.name);
     let files = match name_list(names) {
         Some(names) => format!("the same volume {names}"),
         None if old.writes_outside_sandbox() && may_share_agents_files(new) => {
@@ -77,19 +89,20 @@ fn may_share_agents_files(app: &App) -> bool {
         && !constraints.iter().any(|constraint| matches!(constraint.operator(), Operator::Unique))
 }
 
-fn second_app(harms: &Harms, new: &App, volume: &str) -> Option<Harm> {
+fn second_app(harms: &Harms, new: &App, mount: &ProjectMount) -> Option<Harm> {
     let project = new.volume_project();
     let writers = harms.catalog.apps(&project).filter(|other| {
-        other.volume_project() == project && other.mezzo.job.is_none() && is_writer(other, volume)
+        other.volume_project() == project && other.mezzo.job.is_none() && is_writer(other, mount)
     });
     let [only] = Vec::from_iter(writers)[..] else { return None };
     if only.instances > 1
-        || !is_writer(harms.after(&only.id)?, volume)
-        || have_shared(harms.catalog, [&new.id, &only.id], volume)
+        || !is_writer(harms.after(&only.id)?, mount)
+        || have_shared(harms.catalog, [&new.id, &only.id], mount)
     {
         return None;
     }
 
+    let volume = &mount.name;
     let message =
         format!("{} writes to the volume {volume} beside {}", new.id, harms.name_of(only));
     let harm = Harm::new(HarmKind::SecondWriter, &new.id, message)
