@@ -34,7 +34,8 @@ fn writes(app: &App, mount: &ProjectMount) -> bool {
 }
 
 fn overlap(left: &ProjectMount, right: &ProjectMount) -> bool {
-    let [left, right] = [left, right].map(|mount| Path::new(mount.subpath.as_deref().unwrap_or("")));
+    let [left, right] =
+        [left, right].map(|mount| Path::new(mount.subpath.as_deref().unwrap_or("")));
     left.starts_with(REPLACED_FILES) == right.starts_with(REPLACED_FILES)
         && (left.starts_with(right) || right.starts_with(left))
 }
