@@ -65,8 +65,8 @@ impl Consent {
         self.answers().confirmation.clone()
     }
 
-    /// Prints the harms, and fails unless the user accepts all of them. Returns whether the user was
-    /// asked, in which case the harms may have changed meanwhile.
+    /// Prints the harms, and fails unless the user accepts all of them. Returns whether the user
+    /// was asked, in which case the harms may have changed meanwhile.
     pub(crate) async fn obtain(&self, harms: &[Harm], force: bool) -> Result<bool, Failure> {
         let (flagged, open): (Vec<&Harm>, Vec<&Harm>) =
             self.unseen(harms).into_iter().partition(|harm| self.is_confirmed_by_flag(harm, force));

@@ -93,7 +93,8 @@ enum SecretCommand {
         /// Secret such as db/password, or version such as db/password@3.
         #[arg(value_name = "NAME[@VERSION]")]
         name: SecretName,
-        /// Delete the secret even if apps or services use it. Their tasks keep running, but cannot be replaced.
+        /// Delete the secret even if apps or services use it. Their tasks keep running, but cannot
+        /// be replaced.
         #[arg(long)]
         force: bool,
     },

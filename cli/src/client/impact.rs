@@ -75,7 +75,7 @@ impl<'a> Schedulers<'a> {
     }
 
     fn url_of(&self, kind: &SchedulerKind) -> Option<Uri> {
-        self.apps_url.clone().filter(|_| kind.name == SchedulerKind::APPS.name)
+        if kind.name == SchedulerKind::APPS.name { self.apps_url.clone() } else { None }
     }
 }
 

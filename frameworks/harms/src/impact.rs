@@ -64,8 +64,8 @@ pub struct Impact {
     pub harms: Vec<Harm>,
     /// The instances that stop without a replacement, including those that are no harm.
     pub stopped: Vec<StoppedInstance>,
-    /// The volumes on a removed agent that the scheduler has judged, and that the caller may view. The persistence ids of a
-    /// service's volumes continue with `#`.
+    /// The volumes on a removed agent that the scheduler has judged, and that the caller may view.
+    /// The persistence ids of a service's volumes continue with `#`.
     pub volumes: Vec<String>,
     /// The reason why no confirmation allows the action.
     pub refusal: Option<String>,

@@ -23,7 +23,7 @@ pub(super) async fn of(directory: &Path) -> Option<Origin> {
 
     Some(Origin {
         remote: remote.as_deref().and_then(host_and_path),
-        root_commit: root_commit.filter(|_| is_shallow != "true"),
+        root_commit: if is_shallow == "true" { None } else { root_commit },
         path: path.trim_end_matches('/').to_owned(),
         ..origin
     })

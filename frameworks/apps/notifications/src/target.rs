@@ -145,7 +145,7 @@ impl Target {
         self.has_lost_author = self.settings.as_ref().is_some_and(|settings| {
             settings.is_restricted && !round.rights.may_manage(settings.author.as_deref(), &self.id)
         });
-        let Some(settings) = self.settings.as_ref().filter(|_| !self.has_lost_author) else {
+        let (Some(settings), false) = (&self.settings, self.has_lost_author) else {
             // The cursor stays, so a target that is repaired gets the news that it has missed.
             return Some(round.now.plus(HEARTBEAT_INTERVAL));
         };

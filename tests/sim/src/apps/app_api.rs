@@ -59,7 +59,8 @@ impl AppApi<'_> {
         let is_rollback = matches!(change, Change::RollBackApp(..));
         // Each role's group becomes a project.
         let source = if sets_settings { Source::File } else { Source::Command };
-        let confirmation = Confirmation::of_kinds(HarmKind::ALL.into_iter().filter(|_| force));
+        let confirmation =
+            if force { Confirmation::of_kinds(HarmKind::ALL) } else { Confirmation::default() };
         let plan = self.plan(change, Request { source, confirmation, ..Request::default() })?;
         if plan.is_empty() {
             return Ok(());

@@ -113,7 +113,7 @@ impl Scheduler {
         let mut oldest_later_release = None;
         for app in self.catalog.versions(id).filter_map(|time| self.catalog.app_version(id, time)) {
             let release = app.config_version();
-            // Only a release that has never worked is followed by the instances of an older release.
+            // Only a release that has never worked is followed by an older release.
             let is_undone = oldest_later_release.is_some_and(|later| later < release);
             let has_failed_project = records.iter().flatten().any(|record| {
                 record.release.time == release && record.release.outcome.is_failure()
