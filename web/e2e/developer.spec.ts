@@ -33,7 +33,7 @@ test("a developer watches her app, and receives nothing of other roles", async (
   const proxy = spawn(PROGRAM, ["ui"], { stdio: ["ignore", "pipe", "inherit"] });
   try {
     const link = await createInterface(proxy.stdout)[Symbol.asyncIterator]().next();
-    await page.goto(link.value);
+    await page.goto(link.value ?? "");
 
     await test.step("the overview has her apps and her history", async () => {
       await expect(chart("CPUs")).toContainText(/Last \d+ \w+Peak 0.25$/);

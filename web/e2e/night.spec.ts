@@ -16,7 +16,7 @@ test("a developer adds a target, and finds out why her job failed", async ({ pag
   const proxy = spawn(PROGRAM, ["ui"], { stdio: ["ignore", "pipe", "inherit"] });
   try {
     const link = await createInterface(proxy.stdout)[Symbol.asyncIterator]().next();
-    await page.goto(link.value);
+    await page.goto(link.value ?? "");
 
     await test.step("a target needs only a name and a URL", async () => {
       await user.openScreen("Notifications");

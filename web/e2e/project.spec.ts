@@ -24,7 +24,7 @@ test("a developer creates an app and a job, and rolls her project back", async (
   const proxy = spawn(PROGRAM, ["ui"], { stdio: ["ignore", "pipe", "inherit"] });
   try {
     const link = await createInterface(proxy.stdout)[Symbol.asyncIterator]().next();
-    await page.goto(link.value);
+    await page.goto(link.value ?? "");
 
     await test.step("her first app and job need only a name and a command", async () => {
       await user.openScreen("Apps");

@@ -12,7 +12,7 @@ test("a browser that does not trust the cluster's CA works through the proxy", a
   const proxy = spawn(PROGRAM, ["ui"], { stdio: ["ignore", "pipe", "inherit"] });
   const links = createInterface(proxy.stdout)[Symbol.asyncIterator]();
   try {
-    await page.goto((await links.next()).value);
+    await page.goto((await links.next()).value ?? "");
     await user.openScreen("Tasks");
     await user.openRow("Tasks", "box");
     await user.openLogs();
@@ -34,7 +34,7 @@ test("a browser that does not trust the cluster's CA works through the proxy", a
     await user.openScreen("Overview");
     await page.getByRole("button", { name: "Log out" }).click();
     await expect(user.main).toContainText("Open the newest link");
-    await page.goto((await links.next()).value);
+    await page.goto((await links.next()).value ?? "");
     await user.openScreen("Agents");
     await expect(user.rows("Agents", "Active")).toHaveCount(1);
   } finally {

@@ -20,8 +20,8 @@ const MANAGERS: [&str; 3] = ["micromamba", "mamba", "conda"];
 const CRATE: &str = "librocksdb-sys";
 /// Directory of the prebuilt RocksDB if other users cannot reach `target`.
 const SHARED_LIBRARIES: &str = "/var/cache/mezzo-build";
-/// Oldest major and minor version of Node.js that Vite supports.
-const OLDEST_NODE: (u32, u32) = (20, 19);
+/// The major version of Node.js that `web/package.json` requires.
+const OLDEST_NODE: u32 = 26;
 /// The versions are fixed, so that a new lint cannot fail an unchanged commit.
 const SCRIPT_LINTERS: [&str; 2] = ["actionlint=1.7.12", "shellcheck=0.11.0"];
 
@@ -151,11 +151,10 @@ pub fn install_node() -> Result<()> {
     if node_version().is_some_and(|version| version >= OLDEST_NODE) {
         return Ok(());
     }
-    let (major, minor) = OLDEST_NODE;
     let manager = manager().with_context(|| {
-        format!("Node.js {major}.{minor} or newer is missing; install Node.js or micromamba")
+        format!("Node.js {OLDEST_NODE} or newer is missing; install Node.js or micromamba")
     })?;
-    create_environment(manager, &node_directory(), &["nodejs=22"])
+    create_environment(manager, &node_directory(), &[&format!("nodejs={OLDEST_NODE}")])
 }
 
 /// Installs a copy of the current compiler with the standard library's sources below `parent`,
@@ -191,11 +190,10 @@ pub fn rustc_with_sources(parent: &Path) -> Result<PathBuf> {
     Ok(directory.join("bin/rustc"))
 }
 
-fn node_version() -> Option<(u32, u32)> {
+fn node_version() -> Option<u32> {
     let output = cargo::in_workspace("node").arg("--version").output().ok()?;
     let text = String::from_utf8(output.stdout).ok()?;
-    let mut parts = text.strip_prefix('v')?.split('.');
-    Some((parts.next()?.parse().ok()?, parts.next()?.parse().ok()?))
+    text.strip_prefix('v')?.split('.').next()?.parse().ok()
 }
 
 /// Returns the name of the installed conda package manager.

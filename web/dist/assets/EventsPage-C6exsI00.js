@@ -1,1 +1,0 @@
-import{Ct as e,Jt as n}from"./index-C2NWoK4j.js";import{t}from"./Journal-7bRppmbd.js";var r=n();function i(){return r.jsx(e,{title:`Events`,command:`mezzo events`,children:r.jsx(t,{})})}export{i as default};
