@@ -3,6 +3,8 @@
 # before 3.11, so that code is regenerated from the unchanged sources.
 set -euo pipefail
 source "$(dirname "$0")/../../harness/src/python_environment.sh"
+# pymesos runs on no Python after 3.11, which Debian 12 has.
+PATH=/usr/bin:$PATH
 directory=$1
 make_environment "$directory" pymesos==0.3.15
 [ "$is_new" ] || exit 0

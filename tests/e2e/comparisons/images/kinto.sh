@@ -1,6 +1,6 @@
 # As in the official image, Kinto runs without root, and variables such as KINTO_STORAGE_URL override its configuration.
 unpack 'python3|media-types' python3 python3-psycopg2 libstdc++6
-python3 -m venv "$work/venv"
+/usr/bin/python3 -m venv "$work/venv"
 "$work/venv/bin/pip" install --quiet --target opt/kinto kinto==26.5.0 sqlalchemy zope.sqlalchemy
 sed "1s,.*,#!/usr/bin/python3," opt/kinto/bin/kinto >usr/bin/kinto
 chmod +x usr/bin/kinto

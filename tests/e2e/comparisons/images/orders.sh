@@ -3,7 +3,7 @@
 unpack 'python3|media-types' python3
 ln --symbolic python3 usr/bin/python
 rm usr/lib/python3*/EXTERNALLY-MANAGED
-python3 -m venv "$work/venv"
+/usr/bin/python3 -m venv "$work/venv"
 "$work/venv/bin/pip" install --quiet --target usr/lib/python3/dist-packages pip==25.2
 "$work/venv/bin/pip" download --quiet --dest wheels pg8000==1.31.5
 sed "1s,.*,#!/usr/bin/python3," usr/lib/python3/dist-packages/bin/pip >usr/bin/pip
