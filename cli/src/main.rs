@@ -68,12 +68,12 @@ fn run() -> ExitCode {
 
     #[cfg(feature = "daemons")]
     if let Err(failure) = daemon::prepare_process(&command) {
-        return failure.report();
+        return failure.exit();
     }
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => {
-            return Failure::from_error("could not start the runtime's threads", &error).report();
+            return Failure::from_error("could not start the runtime's threads", &error).exit();
         }
     };
 

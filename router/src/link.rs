@@ -83,6 +83,7 @@ impl Link {
 
     /// Queues a request. Its response and the response's body make progress only in
     /// [`Self::poll_with`].
+    #[expect(clippy::result_large_err, reason = "the error returns the request for a retry")]
     pub(crate) fn send(
         &mut self,
         mut request: Request<Upload>,

@@ -188,13 +188,7 @@ pub const CROSS_BUILD: &[Package] = &[
     program("qemu-user", "qemu-aarch64", "lets mezzo for arm64 print its shell completions"),
 ];
 
-/// Reads only the counts of its own LLVM version, so it must match the toolchain.
-pub const LLVM_PROFDATA: &str = "llvm-profdata-22";
-
-pub const PGO: &[Package] = &[
-    IPROUTE,
-    program("llvm-22", LLVM_PROFDATA, "merges the counts of profile-guided optimisation"),
-];
+pub const PGO: &[Package] = &[IPROUTE];
 
 pub const WINDOWS_PACKAGING: &[Package] =
     &[MINGW, program("zip", "zip", "packs the client for Windows")];
@@ -309,8 +303,9 @@ fn library(name: &str) -> PathBuf {
     format!("/usr/lib/{}-linux-gnu/{name}", std::env::consts::ARCH).into()
 }
 
+/// Asks Debian's Python, which runs the clients that need an older Python than the SDK.
 fn runs_in_python(code: &str) -> bool {
-    succeeds("python3", &["-c", code])
+    succeeds("/usr/bin/python3", &["-c", code])
 }
 
 /// The package `busybox` has a program at the same path, which cannot run in an image without

@@ -49,10 +49,7 @@ fn count_objects(target: &Path, start: SystemTime) -> usize {
 /// Returns the output directories of RocksDB's build script in a profile's directory, such as
 /// `target/debug`.
 pub fn output_directories(profile: &Path) -> Vec<PathBuf> {
-    let is_rocksdb = |script: &PathBuf| {
-        script.file_name().is_some_and(|name| name.to_string_lossy().starts_with("librocksdb-sys-"))
-    };
-    entries(&profile.join("build")).filter(is_rocksdb).map(|script| script.join("out")).collect()
+    entries(&profile.join("build/librocksdb-sys")).map(|unit| unit.join("out")).collect()
 }
 
 fn entries(directory: &Path) -> impl Iterator<Item = PathBuf> + use<> {
@@ -71,10 +68,10 @@ mod tests {
         let start = SystemTime::now();
         let later = start + REPORT_INTERVAL;
         for (path, modified) in [
-            ("debug/build/librocksdb-sys-1/out/new.o", later),
-            ("debug/build/librocksdb-sys-1/out/bindings.rs", later),
-            ("debug/build/ring-1/out/new.o", later),
-            ("release/build/librocksdb-sys-2/out/old.o", SystemTime::UNIX_EPOCH),
+            ("debug/build/librocksdb-sys/1/out/new.o", later),
+            ("debug/build/librocksdb-sys/1/out/bindings.rs", later),
+            ("debug/build/ring/1/out/new.o", later),
+            ("release/build/librocksdb-sys/2/out/old.o", SystemTime::UNIX_EPOCH),
         ] {
             let path = target.path().join(path);
             fs::create_dir_all(path.parent().unwrap()).unwrap();

@@ -48,7 +48,7 @@ impl Forwarder {
     /// The map is full, or the kernel lacks memory.
     pub fn set(&mut self, network: Ipv4Addr, prefix_len: u8, hop: Hop) -> Result<(), ForwardError> {
         let value: [u8; size_of::<Hop>()] = zerocopy::transmute!(hop);
-        Ok(self.hops.insert(&Key::new(prefix_len.into(), network.octets()), value, 0)?)
+        Ok(self.hops.insert(&Key::new(prefix_len.into(), network.octets()), &value, 0)?)
     }
 
     /// Removes the hop to a subnet.

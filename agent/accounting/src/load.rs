@@ -52,7 +52,7 @@ impl LoadedObject {
         let globals = Vec::from_iter(offsets.all());
 
         let mut loader = EbpfLoader::new();
-        loader.btf(btf.as_ref()).default_map_pin_directory(pins.directory());
+        loader.default_map_pin_directory(pins.directory());
         loader.override_global("LEVEL", &root.level, true);
         for (name, value) in &globals {
             loader.override_global(name, value, true);

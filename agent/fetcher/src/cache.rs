@@ -33,13 +33,11 @@ pub(crate) fn download(
         download::download(source, Destination::Cache(entry), user, context).map(drop)
     };
     let cached =
-        store.cached_file(&format!("{key:x}"), &is_cancelled, fill).map_err(
-            |error| match error {
-                CacheError::Fill(fault) => fault,
-                CacheError::Cancelled => FetchFault::Cancelled,
-                CacheError::Store(error) => FetchFault::Cache(error),
-            },
-        )?;
+        store.cached_file(&hex::encode(key), &is_cancelled, fill).map_err(|error| match error {
+            CacheError::Fill(fault) => fault,
+            CacheError::Cancelled => FetchFault::Cancelled,
+            CacheError::Store(error) => FetchFault::Cache(error),
+        })?;
 
     download::copy_file(&mut cached.open().map_err(FetchFault::ReadSource)?, to, context)?;
     Ok(WEB_MODE)

@@ -133,12 +133,17 @@ impl Failure {
     }
 
     /// Prints the failure and returns the exit code.
-    pub(crate) fn report(&self) -> ExitCode {
+    pub(crate) fn exit(&self) -> ExitCode {
+        self.report();
+        ExitCode::from(self.code)
+    }
+
+    /// Prints the failure.
+    pub(crate) fn report(&self) {
         if !self.message.is_empty() {
             // If stderr is closed, the error cannot be reported anywhere.
             let _ = std::io::stderr().write_all(self.render(colored()).as_bytes());
         }
-        ExitCode::from(self.code)
     }
 
     /// Returns the message and its causes on one line.

@@ -40,7 +40,7 @@ pub(crate) fn start(program: fn() -> ExitCode) -> ExitCode {
     let _ = enable_escape_sequences();
     match std::thread::Builder::new().stack_size(STACK_BYTES).spawn(program) {
         Ok(thread) => thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)),
-        Err(error) => Failure::from_error("could not start a thread", &error).report(),
+        Err(error) => Failure::from_error("could not start a thread", &error).exit(),
     }
 }
 

@@ -22,7 +22,7 @@ pub(crate) async fn connect(
     ca: Fingerprint,
     stream: TcpStream,
 ) -> io::Result<TlsStream<TcpStream>> {
-    let provider = Arc::new(crypto::ring::default_provider());
+    let provider = mezzo_tls::crypto_provider();
     let config = ClientConfig::builder_with_provider(Arc::clone(&provider))
         .with_safe_default_protocol_versions()
         .map_err(io::Error::other)?

@@ -6,7 +6,6 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use mezzo_tls::BoundedServerVerifier;
 use tokio_rustls::rustls::CertificateError::{ExpiredContext, NotValidYetContext};
 use tokio_rustls::rustls::client::danger::ServerCertVerifier;
-use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use tokio_rustls::rustls::{Error, RootCertStore};
@@ -18,7 +17,7 @@ pub(crate) fn is_valid_at(pem: &str, time: SystemTime) -> bool {
     let time = UnixTime::since_unix_epoch(time.duration_since(UNIX_EPOCH).unwrap_or_default());
     // The portable client has no X.509 parser. The verifier checks the period before the issuer,
     // the usage and the name.
-    let provider = Arc::new(ring::default_provider());
+    let provider = mezzo_tls::crypto_provider();
     let verifier = BoundedServerVerifier::new(Arc::new(RootCertStore::empty()), &provider);
     let name = ServerName::from(std::net::Ipv4Addr::LOCALHOST);
     let verified = verifier.verify_server_cert(&certificate, &[], &name, &[], time);

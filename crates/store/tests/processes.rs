@@ -45,7 +45,7 @@ mod child {
     #[ignore = "the other half of acknowledged_writes_survive_kill_9"]
     fn writes_until_killed() {
         let store = store().expect("opens");
-        for number in 0_u64.. {
+        for number in 0..u64::MAX {
             store.write(Batch::new().put(PLAIN, number.to_be_bytes(), "x")).expect("writes");
             store
                 .write_synced(Batch::new().put(SYNCED, number.to_be_bytes(), "x"))
@@ -81,7 +81,7 @@ mod child {
     /// number of batches that reached the write-ahead log, and a receiver for the outcome of the
     /// held batch.
     fn write_until_full(store: &Store) -> (u64, Receiver<Result<(), WriteError>>) {
-        for number in 0_u64.. {
+        for number in 0..u64::MAX {
             let (sender, receiver) = mpsc::channel();
             let batch = Batch::new().put(PLAIN, number.to_be_bytes(), vec![7; 1 << 14]);
             let callback = move |outcome| sender.send(outcome).expect("the test should listen");
@@ -305,7 +305,7 @@ mod child {
         let store = store().expect("the store should open");
         let filler = store.dir().with_file_name("filler");
         fs::create_dir(&filler).expect("the directory should be created");
-        for number in 0_u64.. {
+        for number in 0..u64::MAX {
             if fs::write(filler.join(number.to_string()), "").is_err() {
                 break;
             }

@@ -75,7 +75,7 @@ impl Gauge {
     pub fn add(&self, change: f64) {
         let update = |bits| Some((f64::from_bits(bits) + change).to_bits());
         // The closure always returns `Some`, so the update cannot fail.
-        let _ = self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, update);
+        let _ = self.0.try_update(Ordering::Relaxed, Ordering::Relaxed, update);
     }
 
     pub fn get(&self) -> f64 {

@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::rustls::{ClientConfig, Error, RootCertStore};
@@ -35,7 +34,7 @@ pub fn https_config(
         roots.add(root.clone())?;
     }
 
-    let provider = Arc::new(ring::default_provider());
+    let provider = crate::crypto_provider();
     let verifier = BoundedServerVerifier::new(Arc::new(roots), &provider);
     let builder = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()?

@@ -10,15 +10,18 @@
 //! | `chain` | the limits on a chain |
 //! | `server_verifier` | verification of a server's certificate |
 //! | `client_verifier` | verification of a client's certificate |
+//! | `provider` | the cryptography library |
 //! | `https` | settings for clients of servers outside the cluster |
 
 mod chain;
 mod client_verifier;
 #[cfg(feature = "https")]
 mod https;
+mod provider;
 mod server_verifier;
 
 pub use client_verifier::BoundedClientVerifier;
 #[cfg(feature = "https")]
 pub use https::https_config;
+pub use provider::crypto_provider;
 pub use server_verifier::{BoundedServerVerifier, Revocations};

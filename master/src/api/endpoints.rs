@@ -106,7 +106,6 @@ async fn respond(
 }
 
 /// Returns the JSONP callback name, if the query has the parameter.
-#[expect(clippy::result_large_err, reason = "the error is the HTTP response, built once")]
 pub(super) fn jsonp_callback(query: Option<&str>) -> Result<Option<String>, Response> {
     let Some(function) = query_value(query, "jsonp") else { return Ok(None) };
     // The callback name becomes part of a script, so allow only harmless characters to prevent code
@@ -136,7 +135,6 @@ pub(super) fn wrap_jsonp(
 }
 
 /// Builds a small JSON or JSONP response.
-#[expect(clippy::result_large_err, reason = "the error is the HTTP response, built once")]
 pub(super) fn json_or_jsonp(json: String, query: Option<&str>) -> Result<Response, Response> {
     let (body, content_type) = wrap_jsonp(json.into_bytes().into(), jsonp_callback(query)?);
     Ok(([(header::CONTENT_TYPE, content_type)], body.concat()).into_response())

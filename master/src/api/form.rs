@@ -19,7 +19,6 @@ const AGENT_ID_BYTES_MAX: usize = 1024;
 
 /// Converts a request to `/reserve` or a similar endpoint to an operator call. The form has
 /// `slaveId` and a JSON array in `resources` or `volumes`.
-#[expect(clippy::result_large_err, reason = "the error is the HTTP response, built once")]
 pub(super) fn operation(path: &str, body: &Bytes) -> Result<Call, Response> {
     Ok(match path {
         "/reserve" => Call {
@@ -42,7 +41,6 @@ pub(super) fn operation(path: &str, body: &Bytes) -> Result<Call, Response> {
 }
 
 /// Builds a message from the form's `slaveId` and the resources in the form field named `field`.
-#[expect(clippy::result_large_err, reason = "the error is the HTTP response, built once")]
 fn agent_message<M: JsonMessage>(field: &str, body: &Bytes) -> Result<M, Response> {
     let agent = required_field(body, "slaveId")?;
     if agent.len() > AGENT_ID_BYTES_MAX {
@@ -61,7 +59,6 @@ fn agent_message<M: JsonMessage>(field: &str, body: &Bytes) -> Result<M, Respons
 
 /// Converts `/logging/toggle?level=1&duration=15mins` to a call. Returns `None` if the request only
 /// reads the level.
-#[expect(clippy::result_large_err, reason = "the error is the HTTP response, built once")]
 pub(super) fn toggle(query: Option<&str>) -> Result<Option<Call>, Response> {
     let toggle = parse_log_toggle(query)
         .map_err(|error| refuse(StatusCode::BAD_REQUEST, error.to_string()))?;
@@ -78,7 +75,6 @@ pub(super) fn level() -> String {
 }
 
 /// Returns a required form field.
-#[expect(clippy::result_large_err, reason = "the error is the HTTP response, built once")]
 pub(super) fn required_field(body: &Bytes, name: &str) -> Result<String, Response> {
     let value = query_value(Some(String::from_utf8_lossy(body).trim()), name);
     value.filter(|value| !value.is_empty()).ok_or_else(|| {

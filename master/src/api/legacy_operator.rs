@@ -1,8 +1,6 @@
 //! Legacy Mesos operator endpoints, which predate the v1 API. Requests are translated to v1
 //! operator calls.
 
-#![expect(clippy::result_large_err, reason = "the error is the HTTP response, built once")]
-
 use axum::body::Body;
 use axum::extract::Request;
 use axum::response::{IntoResponse, Response};

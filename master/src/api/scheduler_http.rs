@@ -4,8 +4,6 @@
 //! 1.11. Each record of the event stream is sent as one HTTP chunk, because some clients rely on
 //! that.
 
-#![expect(clippy::result_large_err, reason = "the error is the HTTP response, built once")]
-
 use axum::body::Body;
 use axum::extract::Request;
 use axum::response::{IntoResponse, Response};

@@ -158,7 +158,7 @@ impl Release {
 }
 
 async fn send_gets(router: Router, gets: Arc<Mutex<Gets>>, first_response: Arc<Notify>) {
-    for turn in 0.. {
+    for turn in 0..usize::MAX {
         let target = gets.lock().target(turn);
         if let Some((key, backend)) = target
             && let Some(status) = router.test(&key, &backend).await

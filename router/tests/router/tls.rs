@@ -8,7 +8,6 @@ use mezzo_tls::BoundedServerVerifier;
 use rcgen::{CertificateParams, DnType, KeyPair, date_time_ymd};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
-use tokio_rustls::rustls::crypto::ring::default_provider;
 use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 
 use crate::fixture::*;
@@ -55,8 +54,8 @@ impl Issued {
 }
 
 pub fn client_config(roots: RootCertStore) -> ClientConfig {
-    let verifier = BoundedServerVerifier::new(Arc::new(roots), &default_provider());
-    ClientConfig::builder_with_provider(Arc::new(default_provider()))
+    let verifier = BoundedServerVerifier::new(Arc::new(roots), &mezzo_tls::crypto_provider());
+    ClientConfig::builder_with_provider(mezzo_tls::crypto_provider())
         .with_safe_default_protocol_versions()
         .unwrap()
         .dangerous()

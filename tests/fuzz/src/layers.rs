@@ -55,7 +55,12 @@ fn state(path: &Path) -> (i64, i64, u64, u64, u32, u32) {
 /// Corrects the header checksums, so that the unpacker does not reject every mutated header.
 fn with_valid_checksums(data: &[u8]) -> Vec<u8> {
     let mut archive = data.to_vec();
-    for block in archive.chunks_exact_mut(512).filter(|block| block[257..].starts_with(b"ustar")) {
+    for block in archive
+        .as_chunks_mut::<512>()
+        .0
+        .iter_mut()
+        .filter(|block| block[257..].starts_with(b"ustar"))
+    {
         let mut header = tar::Header::from_byte_slice(block).clone();
         header.set_cksum();
         block.copy_from_slice(header.as_bytes());

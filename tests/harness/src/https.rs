@@ -5,7 +5,6 @@ use std::net::TcpStream;
 use std::sync::Arc;
 
 use anyhow::Result;
-use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 
 use crate::{Reply, scaled_timeout};
@@ -24,7 +23,7 @@ impl HttpsSite {
         let generated = rcgen::generate_simple_self_signed([host.to_owned()])?;
         let mut roots = RootCertStore::empty();
         roots.add(generated.cert.der().clone())?;
-        let client = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        let client = ClientConfig::builder_with_provider(mezzo_tls::crypto_provider())
             .with_safe_default_protocol_versions()?
             .with_root_certificates(roots)
             .with_no_client_auth();

@@ -195,7 +195,7 @@ impl Registry {
 
         config["config"][field] = value;
         let config = config.to_string();
-        let hash = format!("{:x}", Sha256::digest(&config));
+        let hash = hex::encode(Sha256::digest(&config));
         fs::write(directory.path().join(&hash), &config)?;
 
         manifest["config"]["digest"] = format!("sha256:{hash}").into();

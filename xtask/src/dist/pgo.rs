@@ -9,7 +9,7 @@ use anyhow::{Context, Result};
 use crate::bench::BENCHES;
 use crate::cargo::{self, Cache};
 use crate::host;
-use crate::packages::{LLVM_PROFDATA, PGO};
+use crate::packages::PGO;
 use crate::preflight::Requirement;
 
 /// The benchmarks that train router and master, each with and without TLS.
@@ -25,6 +25,7 @@ pub fn build() -> Result<()> {
         requirement.check().context("cannot run the benchmarks that --pgo needs")?;
     }
     host::prepare(&[PGO])?;
+    cargo::run(super::command("rustup", &["component", "add", "llvm-tools"]))?;
 
     // With `--target`, build scripts and macros do not get the flags of `compile`.
     let arguments = ["build", "--locked", "--release", "--target=host-tuple"];
@@ -45,6 +46,12 @@ pub fn build() -> Result<()> {
 pub fn binaries() -> Result<PathBuf> {
     let platform = cargo::read(super::command("rustc", &["--print=host-tuple"]))?;
     Ok(cargo::target()?.join(platform.trim()).join("release"))
+}
+
+/// Returns the toolchain's own `llvm-profdata`, because it reads only counts of its LLVM version.
+fn profdata_program() -> Result<PathBuf> {
+    let libraries = cargo::read(super::command("rustc", &["--print=target-libdir"]))?;
+    Ok(Path::new(libraries.trim()).with_file_name("bin").join("llvm-profdata"))
 }
 
 fn compile(mut build: Command, flags: &[String]) -> Result<()> {
@@ -101,8 +108,8 @@ impl Training {
 
         // Without `--sparse`, code that did not run, such as the agent, would be compiled as cold.
         let counts = self.directory.join("mezzo.profdata");
-        let mut merge = super::command(LLVM_PROFDATA, &["merge", "--sparse", "--output"]);
-        merge.arg(&counts).arg(self.raw_counts());
+        let mut merge = cargo::in_workspace(profdata_program()?);
+        merge.args(["merge", "--sparse", "--output"]).arg(&counts).arg(self.raw_counts());
         cargo::run(merge)?;
         Ok(counts)
     }
@@ -116,18 +123,5 @@ impl Training {
 
     fn raw_counts(&self) -> PathBuf {
         self.directory.join("raw")
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::dist::command;
-
-    #[test]
-    fn llvm_profdata_has_the_llvm_version_of_the_toolchain() {
-        let version = LLVM_PROFDATA.strip_prefix("llvm-profdata-").unwrap();
-        let toolchain = cargo::read(command("rustc", &["--version", "--verbose"])).unwrap();
-        assert!(toolchain.contains(&format!("LLVM version: {version}.")), "{toolchain}");
     }
 }

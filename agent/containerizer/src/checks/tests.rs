@@ -11,7 +11,6 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::ServerConfig;
-use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
@@ -184,7 +183,7 @@ async fn fails_without_valid_http_response() {
 async fn https_check_accepts_any_certificate() {
     let certificate = CertificateDer::from_pem_slice(CERTIFICATE.as_bytes()).expect("certificate");
     let key = PrivateKeyDer::from_pem_slice(KEY.as_bytes()).expect("key");
-    let config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
+    let config = ServerConfig::builder_with_provider(mezzo_tls::crypto_provider())
         .with_safe_default_protocol_versions()
         .expect("versions")
         .with_no_client_auth()

@@ -29,7 +29,7 @@ impl FaultyIsolator {
     fn attempt(&self) -> Result<(), BoxError> {
         match self
             .failures_left
-            .fetch_update(Ordering::SeqCst, Ordering::SeqCst, |left| left.checked_sub(1))
+            .try_update(Ordering::SeqCst, Ordering::SeqCst, |left| left.checked_sub(1))
         {
             Ok(_) => Err("the device is busy".into()),
             Err(_) => Ok(()),

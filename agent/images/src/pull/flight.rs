@@ -128,7 +128,7 @@ async fn forward_progress(
         report_progress(updates, progress);
         sleep(REPORT_INTERVAL).await;
         if updates.changed().await.is_err() {
-            return pending().await;
+            pending::<()>().await;
         }
     }
 }

@@ -9,7 +9,6 @@ use reqwest::header::{AUTHORIZATION, HeaderMap, LOCATION};
 use reqwest::redirect::Policy;
 use reqwest::{Client, ClientBuilder, Identity, Method, RequestBuilder, Response, StatusCode, Url};
 use tokio::sync::Mutex;
-use tokio_rustls::rustls::crypto::ring;
 
 use super::credentials::Keychain;
 use super::error::{HostsError, HostsFault, RegistryFault};
@@ -248,7 +247,7 @@ fn with_tls(builder: ClientBuilder, settings: &HostSettings) -> Option<ClientBui
     // `https_config` limits the CPU time for verifying a certificate chain. With `skip_verify` no
     // chain is verified, so use reqwest's own TLS settings. These settings need a default crypto
     // provider. The installation fails harmlessly if a provider is already installed.
-    let _ = ring::default_provider().install_default();
+    let _ = Arc::unwrap_or_clone(mezzo_tls::crypto_provider()).install_default();
     let builder = builder.tls_danger_accept_invalid_certs(true);
     match identity_pem {
         Some(pem) => Some(builder.identity(Identity::from_pem(pem).ok()?)),

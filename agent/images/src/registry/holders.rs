@@ -12,7 +12,6 @@ use mezzo_tls::BoundedServerVerifier;
 use reqwest::header::HeaderMap;
 use reqwest::redirect::Policy;
 use reqwest::{Client, Url};
-use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 
 use super::endpoint::{Endpoint, client_builder};
@@ -160,7 +159,7 @@ fn client(url: &Url, tls: ClientConfig, stall_timeout: Duration) -> Result<Clien
 
 /// Returns TLS settings that trust no server. reqwest needs settings even for plain HTTP.
 fn distrustful_tls() -> Option<ClientConfig> {
-    let provider = Arc::new(ring::default_provider());
+    let provider = mezzo_tls::crypto_provider();
     let verifier = BoundedServerVerifier::new(Arc::new(RootCertStore::empty()), &provider);
 
     let builder = ClientConfig::builder_with_provider(provider);

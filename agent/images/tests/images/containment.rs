@@ -145,7 +145,7 @@ proptest! {
         // Correct the header checksums, so that the corrupted headers get past the checksum test
         // and reach the unpacker.
         for block in
-            archive.chunks_exact_mut(512).filter(|block| block[257..].starts_with(b"ustar"))
+            archive.as_chunks_mut::<512>().0.iter_mut().filter(|block| block[257..].starts_with(b"ustar"))
         {
             let mut header = tar::Header::from_byte_slice(block).clone();
             header.set_cksum();

@@ -377,7 +377,7 @@ fn execute_keeping(
         fcntl(descriptor, FcntlArg::F_SETFD(FdFlag::empty()))?;
     }
     let environment: [&CStr; 0] = [];
-    Ok(execveat(program, c"", arguments, &environment, AtFlags::AT_EMPTY_PATH)?)
+    execveat(program, c"", arguments, &environment, AtFlags::AT_EMPTY_PATH).map_err(Into::into)
 }
 
 /// Returns the command line for the binary that an upgrade or a rollback executes. It includes the

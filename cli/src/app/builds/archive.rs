@@ -80,7 +80,7 @@ impl<W: Write> Archive<W> {
         self.builder.append_data(&mut header, name, io::empty())?;
         self.builder.into_inner()?.flush()?;
 
-        let hash = format!("{:x}", self.hasher.finalize());
+        let hash = hex::encode(self.hasher.finalize());
         Ok(Summary { hash, files: self.files, bytes: self.bytes })
     }
 

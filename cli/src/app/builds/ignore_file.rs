@@ -164,7 +164,7 @@ fn parse_name(text: &str) -> Result<NamePattern, SyntaxError> {
             '[' => Wildcard::Single(parse_class(&mut rest)?),
             _ => {
                 let literal = unescape(character, &mut rest)?;
-                let ranges = vec![literal..=literal];
+                let ranges = vec![RangeInclusive::new(literal, literal)];
                 Wildcard::Single(CharacterClass { is_negated: false, ranges })
             }
         });

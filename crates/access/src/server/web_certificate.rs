@@ -9,7 +9,6 @@ use std::sync::Arc;
 
 use tokio_rustls::rustls::ServerConfig;
 use tokio_rustls::rustls::client::verify_server_name;
-use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::{DnsName, ServerName};
 use tokio_rustls::rustls::server::ParsedCertificate;
 
@@ -68,7 +67,7 @@ impl TlsFiles for Files {
         }
 
         // A request for a client certificate would open a dialog in some browsers.
-        let mut server = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        let mut server = ServerConfig::builder_with_provider(mezzo_tls::crypto_provider())
             .with_safe_default_protocol_versions()
             .map_err(unusable_error)?
             .with_no_client_auth()

@@ -9,7 +9,6 @@ use mezzo_tls::{BoundedClientVerifier, BoundedServerVerifier};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
-use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use tokio_rustls::rustls::server::NoServerSessionStorage;
@@ -252,7 +251,7 @@ impl TlsFiles for Files {
         }
         let authorities = Arc::new(authorities);
 
-        let provider = Arc::new(ring::default_provider());
+        let provider = mezzo_tls::crypto_provider();
         let unusable_error = |source| TlsError::Unusable { path: self.ca.name().into(), source };
         let server_verifier = BoundedServerVerifier::new(Arc::clone(&authorities), &provider);
         let server_verifier = Arc::new(server_verifier.with_revocations(self.roster.clone()));

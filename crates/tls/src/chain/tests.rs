@@ -5,7 +5,6 @@ use std::sync::Arc;
 use rcgen::{BasicConstraints, CertificateParams, CustomExtension, DnType, IsCa, Issuer, KeyPair};
 use tokio_rustls::rustls::RootCertStore;
 use tokio_rustls::rustls::client::danger::ServerCertVerifier;
-use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::{ServerName, UnixTime};
 use tokio_rustls::rustls::server::danger::ClientCertVerifier;
 
@@ -53,7 +52,7 @@ fn verify(
     let mut roots = RootCertStore::empty();
     roots.add(root.self_signed()).unwrap();
     let roots = Arc::new(roots);
-    let provider = Arc::new(ring::default_provider());
+    let provider = crate::crypto_provider();
     let name = ServerName::try_from(HOST).unwrap();
     let now = UnixTime::now();
     let server = BoundedServerVerifier::new(Arc::clone(&roots), &provider);

@@ -359,7 +359,7 @@ fn size((key, value): &(String, Option<Vec<u8>>)) -> usize {
 
 /// Returns the name of a record about a text that may be longer than a key, or contain '#'.
 pub(crate) fn hashed_name(text: impl Display) -> String {
-    format!("{:x}", Sha256::digest(text.to_string()))
+    hex::encode(Sha256::digest(text.to_string()))
 }
 
 pub(crate) fn encode(record: &impl Serialize) -> Vec<u8> {

@@ -168,7 +168,7 @@ impl App {
         let files = Vec::from_iter(self.mezzo.all_files());
         let process = (&self.cmd, &self.args, &self.executor, &self.env, &self.fetch);
         let code = (images, process, files, &self.containers);
-        format!("{:x}", Sha256::digest(serde_json::to_vec(&code).unwrap_or_default()))
+        hex::encode(Sha256::digest(serde_json::to_vec(&code).unwrap_or_default()))
     }
 
     /// Returns whether the releases differ, but only in the versions of their secrets.

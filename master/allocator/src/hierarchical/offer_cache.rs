@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use mezzo_types::{IdMap, Resources, UNRESERVED_ROLE};
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 use super::memory::list_bytes;
 
@@ -50,13 +50,13 @@ impl OfferCache {
 
     /// Groups the resources by allocation role, and clears `allocation_role` in each group.
     /// Resources without an allocation role are grouped under `*`.
-    pub(super) fn by_role(&self, resources: &Resources) -> SmallVec<[(Arc<str>, Resources); 1]> {
+    pub(super) fn by_role(&self, resources: &Resources) -> SmallVec<(Arc<str>, Resources), 1> {
         let first = resources.iter().next().and_then(|first| first.allocation_role.as_ref());
         if let Some((role, (unallocated, allocated))) =
             first.and_then(|role| self.last.get_key_value(role))
             && allocated == resources
         {
-            return smallvec![(role.clone(), unallocated.clone())];
+            return SmallVec::from([(role.clone(), unallocated.clone())]);
         }
 
         let part_for_role = |role: Option<&str>| {

@@ -218,7 +218,7 @@ impl HierarchicalAllocator {
         }
 
         let mut withheld = false;
-        let mut limited_roles = SmallVec::<[NodeId; 4]>::new();
+        let mut limited_roles = SmallVec::<NodeId, 4>::new();
         let mut free_scans =
             ScanCache::<EligibleResources>::new(agent.total(), &agent.free().resources);
         let mut filter_cache = FilterCache::default();

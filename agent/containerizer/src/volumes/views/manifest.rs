@@ -61,7 +61,7 @@ impl Version {
 }
 
 pub(super) fn sha256(bytes: &[u8]) -> String {
-    format!("{:x}", Sha256::digest(bytes))
+    hex::encode(Sha256::digest(bytes))
 }
 
 /// The content of `.staging/delivered.json`.

@@ -114,9 +114,9 @@ impl World {
         let reported = machines.flat_map(|(subnet, host)| [subnet, host.to_bits()]).collect();
         let mut roles = RoleSets::from([(REPORTED_SUBNETS.to_owned(), reported)]);
 
-        for slot in 0..SLOTS {
+        for (slot, believed) in self.believed.iter().enumerate() {
             let listed = roles.entry(key_at(slot, "shop")).or_default();
-            let Some(task) = self.believed[slot].filter(|task| task.role == "shop") else {
+            let Some(task) = believed.filter(|task| task.role == "shop") else {
                 continue;
             };
             if !is_host_port(slot) {

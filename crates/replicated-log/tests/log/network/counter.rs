@@ -1,18 +1,15 @@
 //! Runs the `counter` example and checks that all three nodes reach the same count.
 
-use std::path::Path;
 use std::process::Command;
 
 #[test]
 fn the_example_counts_to_ten_at_every_node() {
     // Cargo builds examples along with the tests, unless specific targets are selected.
     let test_binary = std::env::current_exe().expect("known");
-    let target = test_binary.parent().and_then(Path::parent).expect("target directory");
-    let program = target.join("examples/counter");
-    assert!(
-        program.exists(),
-        "{program:?} is missing: build with `cargo test -p mezzo-replicated-log`"
-    );
+    let mut candidates = test_binary.ancestors().map(|parent| parent.join("examples/counter"));
+    let program = candidates
+        .find(|path| path.exists())
+        .expect("the example is missing: build with `cargo test -p mezzo-replicated-log`");
 
     let output = Command::new(program).output().expect("starts");
     assert!(output.status.success(), "{output:?}");

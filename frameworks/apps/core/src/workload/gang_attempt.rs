@@ -69,7 +69,7 @@ impl GangAttempt {
             attempt: run.attempt,
             hosts: hosts.collect(),
             peers_name: names.as_ref().map(AppNames::all_instances),
-            token: format!("{token:x}"),
+            token: hex::encode(token),
         };
         let attempt = GangAttempt {
             run: run.number,

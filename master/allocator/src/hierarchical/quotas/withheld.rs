@@ -23,7 +23,7 @@ pub(super) struct WithheldAgents {
     pub(super) rechecks_left: usize,
     /// Names of the resources, such as `cpus`, that were kept out of offers to cover quota
     /// guarantees.
-    pub(super) names: SmallVec<[ResourceName; 2]>,
+    pub(super) names: SmallVec<ResourceName, 2>,
     /// True if the unmet part of a role's quota guarantee grew. That role may now receive resources
     /// that were kept out of offers, so the agents in `to_recheck` must be checked again even if
     /// nothing more is free.

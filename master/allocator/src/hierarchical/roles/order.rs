@@ -64,7 +64,7 @@ impl RoleTree {
             return ControlFlow::Continue(());
         }
 
-        let mut levels = SmallVec::<[_; LEVELS]>::new();
+        let mut levels = SmallVec::<_, LEVELS>::new();
         let mut next = Some(from);
         while let Some(id) = next {
             let id = self.first_branching_node(id);
@@ -100,7 +100,7 @@ impl RoleTree {
     pub(in super::super) fn sort(&self, nodes: &mut [NodeId]) {
         if nodes.len() > 1 {
             nodes.sort_by_cached_key(|node| {
-                let mut ranks = SmallVec::<[_; LEVELS]>::new();
+                let mut ranks = SmallVec::<_, LEVELS>::new();
                 let mut index = node.index();
                 while let Some(Node { stored_rank: Some(rank), parent, .. }) = self.nodes.get(index)
                 {
