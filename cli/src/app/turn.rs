@@ -22,6 +22,7 @@ pub(super) async fn submit(
     mut body: Apply,
     limit: Duration,
 ) -> Result<Plan, Failure> {
+    body.waits = true;
     let start = Instant::now();
     let mut awaited = None;
     loop {

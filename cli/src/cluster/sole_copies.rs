@@ -53,33 +53,43 @@ pub(super) async fn confirm_loss(
 ) -> Result<(), Failure> {
     let force = departure == Departure::Now { force: true };
     loop {
-        let (all, contact) = ask_agent(master, agent_id).await?;
-        let machine = Machines::new(&all).of_agent(&agent_id.value).to_owned();
-        let action =
-            Action::RemoveAgent { agent_id: agent_id.value.clone(), machine: machine.clone() };
-        let mut impact = Schedulers::new(global, master).impact(&action).await?;
-
-        // No scheduler knows the volumes of other frameworks, and the named volumes.
-        let resources = registered(&all, agent_id).into_iter().flat_map(|own| &own.total_resources);
-        let foreign = resources.filter_map(persistence_id).filter(|id| !impact.has_judged(id));
-        impact.harms.extend(name_list(Vec::from_iter(foreign)).map(|ids| {
-            Harm::new(HarmKind::DataLoss, &machine, format!("the volumes {ids} are given up"))
-        }));
-        impact.harms.extend(contact.harm(&machine, departure));
-
-        // The drain itself has been confirmed with its own list of instances.
-        let is_drain = departure == Departure::AfterDrain;
-        impact.harms.retain(|harm| !(is_drain && harm.kind == HarmKind::Downtime));
-
-        if !global.consent.obtain(&impact.harms, force).await? {
-            if matches!(contact, Contact::Silent) && !is_drain {
-                warn(&format!(
-                    "could not list the named volumes of agent {machine}, which is away"
-                ));
+        let (harms, doubt) = losses(global, master, agent_id, departure).await?;
+        if !global.consent.obtain(&harms, force).await? {
+            if let Some(doubt) = doubt {
+                warn(&doubt);
             }
             return Ok(());
         }
     }
+}
+
+/// Returns all that the cluster loses with an agent, and a warning if that may be more.
+pub(super) async fn losses(
+    global: &Global,
+    master: &Master,
+    agent_id: &AgentId,
+    departure: Departure,
+) -> Result<(Vec<Harm>, Option<String>), Failure> {
+    let (all, contact) = ask_agent(master, agent_id).await?;
+    let machine = Machines::new(&all).of_agent(&agent_id.value).to_owned();
+    let action = Action::RemoveAgent { agent_id: agent_id.value.clone(), machine: machine.clone() };
+    let mut impact = Schedulers::new(global, master).impact(&action).await?;
+
+    // No scheduler knows the volumes of other frameworks, and the named volumes.
+    let resources = registered(&all, agent_id).into_iter().flat_map(|own| &own.total_resources);
+    let foreign = resources.filter_map(persistence_id).filter(|id| !impact.has_judged(id));
+    impact.harms.extend(name_list(Vec::from_iter(foreign)).map(|ids| {
+        Harm::new(HarmKind::DataLoss, &machine, format!("the volumes {ids} are given up"))
+    }));
+    impact.harms.extend(contact.harm(&machine, departure));
+
+    // The drain has its own list of instances.
+    let is_drain = departure == Departure::AfterDrain;
+    impact.harms.retain(|harm| !(is_drain && harm.kind == HarmKind::Downtime));
+
+    let doubt = (matches!(contact, Contact::Silent) && !is_drain)
+        .then(|| format!("could not list the named volumes of agent {machine}, which is away"));
+    Ok((impact.harms, doubt))
 }
 
 impl Contact {

@@ -184,7 +184,8 @@ pub(crate) async fn users(global: &Global, command: UsersCommand) -> Result<(), 
                 Ok(None) => {}
                 Ok(Some(names)) => warn(&format!(
                     "{name} knows the URLs of {names}; to replace a URL, run \
-                     `mezzo notify add NAME --force`"
+                     `mezzo notify add NAME --role ROLE --force`, without --role for a target of the \
+                     cluster"
                 )),
                 Err(failure) => warn(&format!(
                     "could not list the targets of notifications that {name} has added: {}",

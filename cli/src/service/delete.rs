@@ -1,7 +1,7 @@
 //! `mezzo service delete`.
 
 use hyper::{Method, StatusCode};
-use mezzo_harms::Action;
+use mezzo_harms::{Action, Harm};
 use mezzo_services_core::api::ServiceState;
 use serde_json::json;
 
@@ -22,9 +22,16 @@ pub(super) async fn delete(client: &Client, mut flags: Delete) -> Result<(), Fai
 
     let dry_run = flags.mode.dry_run;
     let has_several = flags.services.len() > 1;
-    let order =
-        if has_several { checked_order(client, &flags).await? } else { flags.services.clone() };
+    let (order, harms) = if has_several {
+        checked_order(client, &flags).await?
+    } else {
+        (flags.services.clone(), Vec::new())
+    };
 
+    // All questions come before the first deletion.
+    if !dry_run {
+        client.global.consent.obtain(&harms, flags.force).await?;
+    }
     for service in &order {
         confirm_effects_on_apps(client, service, dry_run).await?;
     }
@@ -74,9 +81,14 @@ async fn confirm_effects_on_apps(
     Ok(())
 }
 
-/// Checks all deletions with dry runs. Returns each service before the services that it uses.
-async fn checked_order(client: &Client, flags: &Delete) -> Result<Vec<String>, RequestError> {
+/// Checks all deletions with dry runs. Returns each service before the services that it uses,
+/// and all harms.
+async fn checked_order(
+    client: &Client,
+    flags: &Delete,
+) -> Result<(Vec<String>, Vec<Harm>), RequestError> {
     let mut order = Vec::new();
+    let mut harms = Vec::new();
     loop {
         let checked = order.len();
         let mut conflict = None;
@@ -86,7 +98,10 @@ async fn checked_order(client: &Client, flags: &Delete) -> Result<Vec<String>, R
             }
             let change = deletion(flags, service, Mode { wait: false, dry_run: true }, &order);
             match change.submit(client).await {
-                Ok(_) => order.push(service.clone()),
+                Ok(status) => {
+                    order.push(service.clone());
+                    harms.extend(status.harms);
+                }
                 Err(error @ RequestError::Refused(StatusCode::CONFLICT, _)) => {
                     conflict = Some(error);
                 }
@@ -95,7 +110,7 @@ async fn checked_order(client: &Client, flags: &Delete) -> Result<Vec<String>, R
         }
 
         match conflict {
-            None => return Ok(order),
+            None => return Ok((order, harms)),
             Some(error) if order.len() == checked => return Err(error),
             Some(_) => {}
         }

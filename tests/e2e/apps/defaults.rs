@@ -163,9 +163,20 @@ fn status_names_unkept_volumes_and_its_commands_keep_the_files() {
         written.status.success().then_some(())
     });
 
-    let update = laptop.try_run("mezzo app update db -e A=1 --force");
-    assert_failed(&update, "/db loses the files in /data");
-    assert_failed(&laptop.try_run("mezzo drain 127.0.0.1"), "/db loses the files in /data");
+    laptop.run("mezzo app update db --resize-in-place");
+    for line in [
+        "app update db -e A=1 --force",
+        "app update db --cpus 0.2 --force",
+        "app restart db --force",
+        "app rebalance db",
+        "drain 127.0.0.1",
+        "mark-agent-gone 127.0.0.1",
+        "frameworks remove marathon",
+    ] {
+        assert_failed(&laptop.try_run(&format!("mezzo {line}")), "/db loses the files in /data");
+    }
+    let dry_run = laptop.run("mezzo drain 127.0.0.1 --mark-gone --dry-run 2>&1");
+    assert!(dry_run.contains("needs --delete-data: the volume"), "{dry_run}");
     assert!(laptop.run("mezzo app rm db --dry-run").contains("warning: /db loses the files"));
 
     let findings = laptop.findings();

@@ -84,3 +84,33 @@ services:
         Ok(())
     })
 }
+
+#[test]
+fn waiting_apply_lets_the_running_release_stop_its_old_instances() -> Result<()> {
+    // The first instance ends only after the test has seen the second apply wait.
+    let file = r#"
+services:
+  web:
+    <<: *base
+    environment: [VERSION]
+    command: [sh, -c, "[ $$VERSION != 1 ] || trap 'echo stopping' TERM; until [ -e /tmp/go ]; do sleep 0.1; done"]
+    stop_grace_period: 5m
+    deploy: {update_config: {order: start-first}}
+"#;
+    Checkout::with(file, |shop| {
+        shop.laptop.script(
+            "cd shop
+            VERSION=1 mezzo app apply --wait
+            old=$(mezzo ps --output json | jq -r '.[0].task_id')
+            VERSION=2 mezzo app apply --wait >first 2>&1 &
+            first=$!
+            until grep -q '1 of 1 ready, 1 stopping' first; do kill -0 $first; sleep 0.1; done
+            VERSION=3 mezzo app apply --wait 2>second &
+            until grep -q 'waiting until release 2' second; do kill -0 $first; sleep 0.1; done
+            mezzo exec $old -- sh -c 'mkdir -p /tmp; touch /tmp/go' || :
+            wait $first
+            wait $!",
+        )?;
+        Ok(())
+    })
+}

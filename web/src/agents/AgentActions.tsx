@@ -75,8 +75,8 @@ function Drain({ agent }: Props) {
       run={drain}
     >
       <p>
-        Draining kills {formatCount(tasks, "task")}. The agent gets no new tasks until you
-        reactivate it.
+        Draining ends {formatCount(tasks, "task")}. The agent gets no new tasks until you reactivate
+        it.
       </p>
       <label className="row">
         <input type="checkbox" checked={isGraceful} onChange={() => setGraceful(!isGraceful)} />{" "}

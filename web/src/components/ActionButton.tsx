@@ -1,6 +1,6 @@
 import { type ReactNode, useRef, useState } from "react";
 import { Refusal } from "../apps/api";
-import { type Harm, ownersOfLostData, unseen } from "../harms/model";
+import { type Harm, ownersOfLostData, unseen, withFlags } from "../harms/model";
 import { PreviewList } from "../harms/PreviewList";
 import { type Planner, usePreview } from "../harms/usePreview";
 import { useSubmit } from "../hooks/useSubmit";
@@ -99,7 +99,7 @@ function ActionDialog(props: ActionProps & { onClose: () => void }) {
             Accept this harm
           </label>
         )}
-        {command && <Command text={command} />}
+        {command && <Command text={withFlags(command, harms)} />}
         {error && <Notice tone="bad">{error}</Notice>}
         <footer className="row">
           <Button onClick={onClose}>Cancel</Button>

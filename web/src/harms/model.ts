@@ -19,6 +19,23 @@ export function ownersOfLostData(harms: Harm[]): string {
   return [...new Set(losses.map(({ name }) => lastSegment(name)))].join(" ");
 }
 
+const FLAGS: Record<Harm["kind"], string> = {
+  dataLoss: "--delete-data",
+  downtime: "--allow-downtime",
+  secondWriter: "--allow-second-writer",
+  splitTraffic: "--split-traffic",
+  overwrite: "--overwrite",
+  lostProtection: "--end-protection",
+  unchecked: "--unchecked",
+};
+
+/** Adds the flags that confirm `harms` to a `mezzo` command. */
+export function withFlags(command: string, harms: Harm[]): string {
+  // In a removal, the flag for a loss that the request implies would also delete the volumes.
+  const needed = harms.filter(({ impliedBy }) => impliedBy !== "request");
+  return [command, ...new Set(needed.map(({ kind }) => FLAGS[kind]))].join(" ");
+}
+
 /** Adds the parameter `confirm` to the path of a request. */
 export function confirming(path: string, harms: Harm[]): string {
   if (harms.length === 0) return path;

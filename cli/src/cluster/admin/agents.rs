@@ -67,21 +67,16 @@ pub(crate) async fn drain(global: &Global, arguments: DrainArguments) -> Result<
     let id = agent_id.value.clone();
     let name = Machines::fetch(global).await.of_agent(&id).to_owned();
     if arguments.dry_run {
-        return preview(global, &master, &agent_id, *move_volumes).await;
+        return preview(global, &master, &agent_id, &arguments).await;
     }
 
-    let schedulers = Schedulers::new(global, &master);
-    let action = |moves_volumes| Action::Drain {
-        agent_id: id.clone(),
-        moves_volumes,
-        together_with: Vec::new(),
-    };
     if *move_volumes {
         let evacuation = Evacuation::open(global, &master, &agent_id).await?;
-        schedulers.confirm(&action(true), false).await?;
+        Schedulers::new(global, &master).confirm(&drain_action(&agent_id, true), false).await?;
         evacuation.run().await?;
     }
-    schedulers.confirm(&action(false), false).await?;
+    let forecast = async || impact_of_drain(global, &master, &agent_id, false, *mark_gone).await;
+    while global.consent.obtain(&forecast().await?.harms, false).await? {}
 
     // A drained agent still serves its images, so only --mark-gone must wait before the drain.
     let mut sole_images = SoleImages::find(global, &master, &id).await;
@@ -120,13 +115,37 @@ pub(crate) async fn drain(global: &Global, arguments: DrainArguments) -> Result<
     Ok(())
 }
 
+fn drain_action(agent_id: &AgentId, moves_volumes: bool) -> Action {
+    Action::Drain { agent_id: agent_id.value.clone(), moves_volumes, together_with: Vec::new() }
+}
+
+async fn impact_of_drain(
+    global: &Global,
+    master: &Master,
+    agent_id: &AgentId,
+    moves_volumes: bool,
+    marks_gone: bool,
+) -> Result<Impact, Failure> {
+    let action = drain_action(agent_id, moves_volumes);
+    let mut impact = Schedulers::new(global, master).impact(&action).await?;
+
+    if marks_gone {
+        let (mut losses, _) =
+            sole_copies::losses(global, master, agent_id, Departure::AfterDrain).await?;
+        losses.retain(|harm| !impact.harms.contains(harm));
+        impact.harms.extend(losses);
+    }
+    Ok(impact)
+}
+
 /// Lists the instances that cannot move. Fails if the list is incomplete.
 async fn preview(
     global: &Global,
     master: &Master,
     agent_id: &AgentId,
-    moves_volumes: bool,
+    arguments: &DrainArguments,
 ) -> Result<(), Failure> {
+    let moves_volumes = arguments.move_volumes;
     if moves_volumes {
         Evacuation::open(global, master, agent_id).await?.preview().await?;
     }
@@ -134,12 +153,10 @@ async fn preview(
         images.preview();
     }
 
-    let action = Action::Drain {
-        agent_id: agent_id.value.clone(),
-        moves_volumes,
-        together_with: Vec::new(),
-    };
-    let Impact { harms, stopped, .. } = Schedulers::new(global, master).impact(&action).await?;
+    // The losses after a move are unknown before it.
+    let marks_gone = arguments.mark_gone && !moves_volumes;
+    let Impact { harms, stopped, .. } =
+        impact_of_drain(global, master, agent_id, moves_volumes, marks_gone).await?;
     if global.output == Format::Json || !stopped.is_empty() {
         output::print(global.output, &stopped)?;
     }

@@ -96,7 +96,11 @@ impl Forecast<'_> {
     fn pinned(&self, agent: &AgentId, together_with: &[String]) -> Vec<(&Instance, String)> {
         let mut pinned = Vec::new();
         let mut movable = Vec::new();
-        for id in self.cx.agents.instances(agent) {
+
+        // All leaving agents compete for the same room, in the same order for each question.
+        let mut leaving = BTreeSet::from_iter(together_with.iter().map(|id| id.as_str().into()));
+        leaving.insert(agent.clone());
+        for id in leaving.iter().flat_map(|agent| self.cx.agents.instances(agent)) {
             let Some(workload) = self.workloads.get(&id.app) else { continue };
             let Some(instance) = workload.instance(&id) else { continue };
             match workload.pin(instance, self.cx) {
@@ -109,13 +113,12 @@ impl Forecast<'_> {
         }
 
         if let Some(listing) = self.listing {
-            let leaves = |id: &AgentId| {
-                id == agent || together_with.iter().any(|other| other == id.as_str())
-            };
+            let leaves = |id: &AgentId| leaving.contains(id);
             let stuck = without_room_elsewhere(&leaves, movable, self.workloads, listing, self.cx);
             let reason = "no other agent has room for it";
             pinned.extend(stuck.into_iter().map(|instance| (instance, reason.to_owned())));
         }
+        pinned.retain(|(instance, _)| instance.agent.id == *agent);
         pinned.sort_by_key(|(instance, _)| (&instance.id.app, instance.index));
         pinned
     }

@@ -17,6 +17,8 @@ pub struct Request {
     pub confirmation: Confirmation,
     /// The time at which the author's command began, if it has taken long.
     pub began_at: Option<Timestamp>,
+    /// True if the author waits for the end of a running release.
+    pub waits: bool,
     pub compose_file: Option<ComposeFile>,
     /// True to keep all apps as they are if the release fails.
     pub pauses_on_failure: bool,

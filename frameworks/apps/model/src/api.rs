@@ -158,6 +158,11 @@ pub struct Apply {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, ts(skip))]
     pub began_at: Option<Timestamp>,
+    /// True if the client repeats the request after a running release. That release then also gets
+    /// the time to stop its old instances.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[cfg_attr(test, ts(skip))]
+    pub waits: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, ts(skip))]
     pub compose_file: Option<ComposeFile>,

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::api::{DeliveryStatus, NewTarget, Selection, TargetStatus};
 use crate::outbox::Outbox;
-use crate::records::progress_key;
+use crate::records::{progress_key, settings_key};
 use crate::request::Purpose;
 use crate::{Message, Records, Request, TargetError, TargetId, Ticket, template};
 
@@ -45,9 +45,10 @@ pub struct Settings {
     heartbeat: Option<String>,
     template: Option<String>,
     author: Option<String>,
-    /// True if the target gets only the entries that its author may view.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    is_restricted: bool,
+    /// True if the target gets only the entries that its author may view. `None` in a record
+    /// of 0.3, which ended with its author, and must not resume for a user who has left.
+    #[serde(default)]
+    is_restricted: Option<bool>,
 }
 
 impl Settings {
@@ -57,7 +58,7 @@ impl Settings {
     /// A text is too long, or the template fails for a sample.
     pub fn new(id: &TargetId, new: NewTarget, author: Option<String>) -> Result<Self, TargetError> {
         let NewTarget { url, on, heartbeat, template } = new;
-        let settings = Self { url, on, heartbeat, template, author, is_restricted: false };
+        let settings = Self { url, on, heartbeat, template, author, is_restricted: Some(false) };
 
         let source = settings.template.as_deref();
         for (field, text) in settings.urls().chain(source.map(|text| ("template", text))) {
@@ -73,7 +74,7 @@ impl Settings {
 
     /// Keeps a target from giving its author more than the author may view.
     pub fn restrict_to_author(&mut self) {
-        self.is_restricted = true;
+        self.is_restricted = Some(true);
     }
 
     /// Returns the URLs, each after its name in error messages.
@@ -84,7 +85,7 @@ impl Settings {
 
     /// The entries of the target's owner do not depend on the author, who may leave.
     fn selects(&self, id: &TargetId, entry: &Entry, rights: &dyn Rights) -> bool {
-        let is_owned = !self.is_restricted && id.owns(&entry.subject);
+        let is_owned = self.is_restricted == Some(false) && id.owns(&entry.subject);
         (id.role().is_none() || id.role() == entry.role.as_deref())
             && (self.on == Selection::All || entry.problem.is_some())
             && (is_owned || rights.may_view(self.author.as_deref(), entry))
@@ -98,6 +99,7 @@ pub(crate) struct Target {
     settings: Option<Settings>,
     /// True if the target is restricted to an author who has lost the permission for it.
     has_lost_author: bool,
+    has_unstored_settings: bool,
     outbox: Outbox,
     /// Not stored, so that an idle cluster writes nothing.
     heartbeats: DeliveryStatus,
@@ -112,6 +114,7 @@ impl Target {
             generation,
             settings,
             has_lost_author: false,
+            has_unstored_settings: false,
             outbox,
             heartbeats: DeliveryStatus::default(),
             next_heartbeat_ns: 0,
@@ -138,13 +141,14 @@ impl Target {
         if let Some(progress) = self.outbox.take_change() {
             records.put(progress_key(&self.id), progress);
         }
+        if std::mem::take(&mut self.has_unstored_settings) {
+            records.put_secret(settings_key(&self.id), &self.settings);
+        }
     }
 
     /// Adds the requests that are due, and returns the time at which to call again.
     pub fn advance(&mut self, round: &Round<'_>, requests: &mut Vec<Request>) -> Option<u64> {
-        self.has_lost_author = self.settings.as_ref().is_some_and(|settings| {
-            settings.is_restricted && !round.rights.may_manage(settings.author.as_deref(), &self.id)
-        });
+        self.check_author(round.rights);
         let (Some(settings), false) = (&self.settings, self.has_lost_author) else {
             // The cursor stays, so a target that is repaired gets the news that it has missed.
             return Some(round.now.plus(HEARTBEAT_INTERVAL));
@@ -170,6 +174,18 @@ impl Target {
 
         let next_heartbeat = monitor.map(|_| self.next_heartbeat_ns);
         self.outbox.deadline(round.journal).into_iter().chain(next_heartbeat).min()
+    }
+
+    /// Passes a target of 0.3 to its role, unless its author has left.
+    fn check_author(&mut self, rights: &dyn Rights) {
+        let Some(settings) = &mut self.settings else { return };
+        self.has_lost_author = settings.is_restricted != Some(false)
+            && !rights.may_manage(settings.author.as_deref(), &self.id);
+
+        if settings.is_restricted.is_none() && !self.has_lost_author {
+            settings.is_restricted = Some(false);
+            self.has_unstored_settings = true;
+        }
     }
 
     pub fn test(&mut self, now: Now) -> Result<Request, TargetError> {

@@ -133,6 +133,7 @@ fn start(state: &mut State, call: &Call, request: OperationRequest) -> Reply {
         return Ok(response::array(plan.sets()));
     }
 
+    super::unkept_volumes::check_stops(state, call, plan.stopped_apps())?;
     let started = state.core.start_operations(state.now(), plan, call.caller.name());
     state.changed_apps.extend(started.iter().flat_map(|operation| operation.set.apps.clone()));
     Ok(response::json(&started))

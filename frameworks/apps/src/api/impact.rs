@@ -8,7 +8,7 @@ use mezzo_authorization::Action as Permission;
 use mezzo_harms::{Action, Harm, HarmKind, Impact};
 use mezzo_telemetry::chain;
 
-use super::unkept_volumes::AppsOnAgent;
+use super::unkept_volumes::EndingApps;
 use super::{ApiError, Call, Permissions, Reply, built_images, response};
 use crate::leader::{Handle, State};
 use crate::server::Node;
@@ -42,12 +42,9 @@ pub(super) async fn forecast(
         listing = Some(listed.map_err(|error| ApiError::NoListing(chain(&error).to_string()))?);
     }
 
-    let mut lost_files = Vec::new();
-    if let Action::Drain { agent_id, .. } = &action {
-        let agent = agent_id.as_str().into();
-        let apps = leader.read(move |state| AppsOnAgent::find(state, &agent)).await?;
-        lost_files = apps.harms(node, &leader.master).await;
-    }
+    let asked = action.clone();
+    let ending = leader.read(move |state| EndingApps::find(state, &asked)).await?;
+    let lost_files = ending.harms(node, &leader.master).await;
 
     let reading = leader.read(move |state| {
         let may_view = |id: &PathId| call.caller.may_view(id) || call.caller.may_view_group(id);
@@ -57,7 +54,7 @@ pub(super) async fn forecast(
         impact.harms.extend(visible.into_iter().map(|(_, harm)| harm));
         if !hidden.is_empty() {
             let message =
-                "apps that you may not view lose the files of a VOLUME that nothing keeps";
+                "apps that you may not view may lose the files of a VOLUME that nothing keeps";
             impact.harms.push(Harm::new(HarmKind::DataLoss, "apps", message));
         }
 

@@ -32,6 +32,7 @@ pub(super) fn apply(state: &mut State, call: &mut Call) -> Reply {
         must_start,
         saved_images,
         began_at,
+        waits,
         compose_file,
         ..
     } = serde_json::from_value(call.take_body()?)?;
@@ -47,6 +48,7 @@ pub(super) fn apply(state: &mut State, call: &mut Call) -> Reply {
     call.request.saved_images = saved_images;
     call.request.allows_unbuilt_images = dry_run;
     call.request.began_at = began_at;
+    call.request.waits = waits;
     call.request.compose_file = compose_file;
     call.set_force(force);
 
@@ -322,6 +324,7 @@ pub(super) fn promote(state: &mut State, call: &mut Call) -> Reply {
 
 pub(super) fn rebalance(state: &mut State, call: &mut Call) -> Reply {
     let id = call.managed_app(state)?.id.clone();
+    super::unkept_volumes::check_stops(state, call, [&id])?;
     call.execute(state, Command::Rebalance(id.clone()))?;
     let status = state.core.status(state.now(), &id, |other| call.caller.may_view(other));
     Ok(response::json(&status.and_then(|status| status.rebalance)))

@@ -4,11 +4,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use mezzo_apps_core::{Plan, Source, Transition};
+use mezzo_apps_core::{Instance, Plan, Source, Transition};
 use mezzo_apps_model::{App, DeclaredImage, PathId, UnkeptVolumes, VolumeAudit};
-use mezzo_harms::{Harm, HarmKind};
+use mezzo_harms::{Action, Harm, HarmKind};
 use mezzo_sdk::Master;
-use mezzo_types::AgentId;
 
 use super::{ApiError, Call, Permissions, Reply, response};
 use crate::declared_images::Subject;
@@ -42,8 +41,44 @@ pub(super) fn add_harms(state: &State, call: &Call, plan: &mut Plan) -> Result<(
     let changed = plan.apps.values().filter(|transition| ends_tasks(transition));
     let pruned = plan.pruned().filter_map(|id| state.core.catalog().app(id));
     let ending = changed.filter_map(|transition| transition.old.as_ref()).chain(pruned);
+    for (app, image) in running_images(state, call, ending)? {
+        let new = plan.apps.get(&app.id).and_then(|transition| transition.new.as_deref());
+        match image {
+            // In a removal, the flag for this harm would also delete the app's volumes.
+            Some(image) => {
+                let is_removal = new.is_none() && call.request.source == Source::Command;
+                let harm = lost_files(&app, &image, new);
+                plan.harms.extend(harm.map(|harm| harm.requested_if(is_removal)));
+            }
+            // A release may be the remedy for an agent that does not answer.
+            None => plan.warnings.push(unchecked(&app.id).message),
+        }
+    }
+    Ok(())
+}
+
+/// Refuses an action without a plan that would end the tasks of `ids` with such files.
+pub(super) fn check_stops<'a>(
+    state: &State,
+    call: &Call,
+    ids: impl IntoIterator<Item = &'a PathId>,
+) -> Result<(), ApiError> {
+    let apps = ids.into_iter().filter_map(|id| state.core.catalog().app(id));
+    let images = running_images(state, call, apps)?;
+    let harms = images.iter().filter_map(|(app, image)| lost_files(app, image.as_ref()?, None));
+    Ok(call.check_harms(&Vec::from_iter(harms))?)
+}
+
+/// An app that runs, with the settings of its image unless its agent has not answered.
+type RunningImage = (Arc<App>, Option<DeclaredImage>);
+
+fn running_images<'a>(
+    state: &State,
+    call: &Call,
+    apps: impl Iterator<Item = &'a Arc<App>>,
+) -> Result<Vec<RunningImage>, ApiError> {
     let mut subjects =
-        Vec::from_iter(ending.filter(|app| is_audited(app)).map(|app| subject(state, app)));
+        Vec::from_iter(apps.filter(|app| is_audited(app)).map(|app| subject(state, app)));
     subjects.retain(|subject| subject.agent.is_some());
 
     let is_open = |subject: &Subject| subject.app.declared_image().is_none();
@@ -53,35 +88,33 @@ pub(super) fn add_harms(state: &State, call: &Call, plan: &mut Plan) -> Result<(
         return Err(ApiError::DeclarationsNeeded(DeclarationQuery { subjects, all_apps }));
     }
 
-    for Subject { app, .. } in subjects {
+    let images = subjects.into_iter().map(|Subject { app, .. }| {
         let inspected = || call.declared_images.as_ref()?.get(&app.id);
-        let new = plan.apps.get(&app.id).and_then(|transition| transition.new.as_deref());
-        match app.declared_image().or_else(inspected) {
-            // In a removal, the flag for this harm would also delete the app's volumes.
-            Some(image) => {
-                let is_removal = new.is_none() && call.request.source == Source::Command;
-                let harm = lost_files(&app, image, new);
-                plan.harms.extend(harm.map(|harm| harm.requested_if(is_removal)));
-            }
-            // A release may be the remedy for an agent that does not answer.
-            None => plan.warnings.push(format!(
-                "could not check whether the image of {} has a VOLUME that nothing keeps",
-                app.id
-            )),
-        }
-    }
-    Ok(())
+        let image = app.declared_image().or_else(inspected).cloned();
+        (app, image)
+    });
+    Ok(images.collect())
 }
 
-/// The apps that may have files in such a `VOLUME` on one agent.
-pub(super) struct AppsOnAgent(DeclarationQuery);
+/// The apps whose tasks an action ends, and that may have files in such a `VOLUME`.
+pub(super) struct EndingApps(DeclarationQuery);
 
-impl AppsOnAgent {
-    pub(super) fn find(state: &State, agent: &AgentId) -> Self {
+impl EndingApps {
+    pub(super) fn find(state: &State, action: &Action) -> Self {
+        let ends = |instance: &Instance| match action {
+            Action::Drain { agent_id, .. } | Action::RemoveAgent { agent_id, .. } => {
+                // Nothing can save the files on an agent that is away.
+                instance.agent.id.as_str() == agent_id && !instance.is_suspect()
+            }
+            Action::RemoveFramework { framework_id } => {
+                state.core.framework_id().is_some_and(|own| own.as_str() == framework_id)
+            }
+            _ => false,
+        };
+
         let all_apps = audited_apps(state);
         let runs_there = |app: &&Arc<App>| {
-            let mut instances = state.core.instances(&app.id);
-            instances.any(|own| own.agent.id == *agent && own.task.started_at.is_some())
+            state.core.instances(&app.id).any(|own| ends(own) && own.task.started_at.is_some())
         };
 
         let subjects = all_apps.iter().filter(runs_there).map(|app| subject(state, app)).collect();
@@ -95,8 +128,11 @@ impl AppsOnAgent {
         let inspected = self.0.run(node, master).await;
 
         let harms = apps.iter().filter_map(|app| {
-            let image = app.declared_image().or(inspected.get(&app.id))?;
-            Some((app.id.clone(), lost_files(app, image, None)?))
+            let harm = match app.declared_image().or(inspected.get(&app.id)) {
+                Some(image) => lost_files(app, image, None)?,
+                None => unchecked(&app.id),
+            };
+            Some((app.id.clone(), harm))
         });
         harms.collect()
     }
@@ -104,7 +140,14 @@ impl AppsOnAgent {
 
 fn ends_tasks(transition: &Transition) -> bool {
     let (Some(old), Some(new)) = (&transition.old, &transition.new) else { return true };
-    new.instances < old.instances || !(transition.keeps_release() || new.can_resize(old))
+    // A resize in place replaces the tasks that cannot grow.
+    new.instances < old.instances || !transition.keeps_release()
+}
+
+fn unchecked(id: &PathId) -> Harm {
+    let message =
+        format!("could not check whether the image of {id} has a VOLUME that nothing keeps");
+    Harm::new(HarmKind::Unchecked, id, message)
 }
 
 fn lost_files(old: &App, image: &DeclaredImage, new: Option<&App>) -> Option<Harm> {

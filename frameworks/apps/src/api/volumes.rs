@@ -7,7 +7,7 @@ use axum::response::IntoResponse;
 use http::StatusCode;
 use mezzo_apps_core::{Change, Command, Listing, ProjectVolume, VolumeError, VolumeId};
 use mezzo_apps_model::api::{StartTransfer, VolumeState};
-use mezzo_apps_model::{Direction, Invalid, PathId};
+use mezzo_apps_model::{Direction, Invalid, PathId, ProjectMount};
 use mezzo_authorization::Action;
 use mezzo_telemetry::chain;
 
@@ -126,6 +126,15 @@ fn start_transfer(state: &mut State, call: &mut Call, direction: Direction) -> R
     let member = project.join("app").map_err(|error| Invalid::at("/id", error))?;
     let role = request.role.as_deref();
     request.role = Some(changes::parse(state, call, |parser| parser.role(&member, role, None))?);
+
+    // An export stops only the writers.
+    let is_in_the_way = |mount: &ProjectMount| {
+        mount.name == request.name && (direction == Direction::Import || !mount.read_only)
+    };
+    let stopped = state.core.catalog().apps(&project).filter(|app| {
+        request.stop && app.volume_project() == project && app.mounts().iter().any(is_in_the_way)
+    });
+    super::unkept_volumes::check_stops(state, call, stopped.map(|app| &app.id))?;
 
     // The job needs the permission to run tasks in the volume's role.
     let plan = changes::plan(state, call, Change::Transfer(project, direction, request))?;

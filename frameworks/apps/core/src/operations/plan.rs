@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use mezzo_apps_model::backup::{
-    DataSet, ForgetBackups, InspectBackups, Phase, RoleStorage, StartBackup, StartMove,
-    StartRestore,
+    DataSet, ForgetBackups, InspectBackups, OperationKind, Phase, RoleStorage, StartBackup,
+    StartMove, StartRestore,
 };
 use mezzo_apps_model::{BackupPolicy, PathId, VolumeKey};
 use mezzo_backups::{Action, Keep, Kind, Repository};
@@ -59,6 +59,14 @@ impl OperationPlan {
     /// Returns the set of each operation, whose role and apps the caller must be allowed to change.
     pub fn sets(&self) -> impl Iterator<Item = &DataSet> {
         self.orders.iter().map(|order| &order.set)
+    }
+
+    /// Returns the apps whose tasks the new operations end.
+    pub fn stopped_apps(&self) -> impl Iterator<Item = &PathId> {
+        let stopping = self.orders.iter().filter(|Order { work, joins, .. }| {
+            joins.is_none() && (work.interrupts_apps() || work.kind() == OperationKind::Restore)
+        });
+        stopping.flat_map(|order| &order.set.apps)
     }
 }
 

@@ -16,6 +16,8 @@ pub(crate) struct ReleasePlan {
     pub author: Option<String>,
     pub message: Option<String>,
     pub began_at: Option<Timestamp>,
+    /// See [`Request::waits`].
+    pub waits: bool,
     pub origin: Option<Origin>,
     pub reaction: Reaction,
     /// True if the apps get new releases only to replace their instances.
@@ -58,6 +60,7 @@ impl ReleasePlan {
             author: author.clone(),
             message: message.clone(),
             began_at: request.began_at,
+            waits: request.waits,
             origin,
             reaction,
             ..Default::default()

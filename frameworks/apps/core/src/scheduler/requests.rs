@@ -16,6 +16,7 @@ use super::{Scheduler, may_return};
 use crate::chronicle::changes;
 use crate::chronicle::commands::Description;
 use crate::context::Context;
+use crate::instance::Phase;
 use crate::plan::{
     Basis, CarryOver, Draft, Harms, ImageChoice, MissingImage, ProjectMounts, ReleasePlan, Removal,
 };
@@ -232,16 +233,21 @@ impl Scheduler {
     /// Returns the numbered release that a plan replaces only by force, because it is making
     /// progress. A request may always undo a release as a whole.
     pub(super) fn blocking_release(&self, plan: &Plan) -> Option<&Record> {
-        let is_return = plan.numbered_release()?.returns_to.is_some();
-        if !plan.is_native || is_return {
+        let release = plan.numbered_release()?;
+        if !plan.is_native || release.returns_to.is_some() {
             return None;
         }
 
+        let is_finishing = |id: &PathId| {
+            let mut instances = self.instances(id);
+            release.waits
+                && instances.any(|own| own.phase() == Phase::Stopping && !own.is_suspect())
+        };
         self.projects.replaced_by(plan).into_iter().find(|record| {
             let is_undone = plan.is_rollback() && record.release.apps.len() == 1;
             record.release.outcome == Outcome::Running
                 && !is_undone
-                && record.pending.iter().any(|id| self.is_releasing(id))
+                && record.pending.iter().any(|id| self.is_releasing(id) || is_finishing(id))
         })
     }
 

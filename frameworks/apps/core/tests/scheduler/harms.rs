@@ -38,17 +38,27 @@ fn stopped_app_becomes_a_second_writer_unless_it_has_run_beside_the_first() {
     assert!(!adds_writer(&paused, old(1)).unwrap());
 }
 
+fn within(id: &str, subpath: Option<&str>) -> Value {
+    let mut app = writer(id, 1);
+    app["mezzo"]["volumes"][0]["subpath"] = subpath.into();
+    app
+}
+
+#[test]
+fn whole_volume_has_the_files_of_each_subpath() {
+    let world = after(&[&[within("/shop/a", Some("a")), within("/shop/b", Some("b"))]]);
+
+    assert!(adds_writer(&world, within("/shop/b", None)).unwrap());
+    assert!(adds_writer(&world, within("/shop/third", None)).unwrap());
+    assert!(!adds_writer(&world, within("/shop/b", Some("b/inner"))).unwrap());
+}
+
 #[test]
 fn apps_in_separate_subpaths_are_no_second_writers() {
-    let within = |id, subpath: Option<&str>| {
-        let mut app = writer(id, 1);
-        app["mezzo"]["volumes"][0]["subpath"] = subpath.into();
-        app
-    };
-
     for (first, second, expected) in [
         (Some("a"), "b", false),
         (Some("a"), "a/b", true),
+        (Some("a"), "./a", true),
         (None, "a", true),
         (None, ".mezzo-replaced", false),
     ] {
@@ -76,6 +86,19 @@ fn agent_that_stops_at_the_same_time_has_no_room_for_an_instance() {
     };
 
     assert_eq!((harms(&[]), harms(&ids)), (0, 1));
+}
+
+#[test]
+fn agents_that_stop_together_share_the_remaining_room() {
+    let world = World::running(3, &[app("/web", 2, json!({"mem": 5000}))]);
+    let web = "/web".parse().unwrap();
+    let ids = Vec::from_iter(world.scheduler.instances(&web).map(|own| own.agent.id.to_string()));
+
+    let harms = ids.iter().cloned().flat_map(|agent_id| {
+        let action = Action::Drain { agent_id, moves_volumes: false, together_with: ids.clone() };
+        world.scheduler.impact(world.now(), &action, Some(&world.listing()), &|_| true).harms
+    });
+    assert_eq!(harms.count(), 1);
 }
 
 #[test]

@@ -127,6 +127,23 @@ fn target_outlives_its_author_but_gets_no_app_outside_the_group_of_its_role() {
 }
 
 #[test]
+fn target_of_0_3_passes_to_its_role_unless_its_author_has_left() {
+    for has_left in [false, true] {
+        let mut world = World::new();
+        let record = br#"{"url": "", "on": "problems", "author": "bob"}"#;
+        world.store.insert("notify:target shop/chat".to_owned(), record.to_vec());
+        world.authors.are_removed = has_left;
+        world.fail_over();
+        world.round();
+
+        world.authors.are_removed = true;
+        world.fail_over();
+        world.begin("/shop/db");
+        assert_eq!(world.texts().is_empty(), has_left);
+    }
+}
+
+#[test]
 fn restricted_target_gets_only_what_its_author_may_view() {
     let mut world = World::new();
     let mut settings = Settings::new(&id("shop/chat"), NewTarget::default(), None).unwrap();

@@ -70,10 +70,10 @@ pub(crate) fn impact(service: &Service, action: &Action, cx: &Context) -> Impact
     let name = service.name();
     let harm = match action {
         Action::Drain { agent_id, together_with, .. } => {
-            return drain(service, &agent_id.as_str().into(), together_with);
+            return drain(service, &agent_id.as_str().into(), together_with, cx);
         }
         Action::RemoveAgent { agent_id, machine } => {
-            return remove_agent(service, &agent_id.as_str().into(), machine);
+            return remove_agent(service, &agent_id.as_str().into(), machine, cx);
         }
         Action::RemoveVolume { id } => {
             let volumes = volumes(service).map(|volume| volume.id.to_string()).collect();
@@ -109,7 +109,7 @@ pub(crate) fn impact(service: &Service, action: &Action, cx: &Context) -> Impact
     Impact { harms: harm.into_iter().collect(), ..Impact::default() }
 }
 
-fn drain(service: &Service, agent: &AgentId, together_with: &[String]) -> Impact {
+fn drain(service: &Service, agent: &AgentId, together_with: &[String], cx: &Context) -> Impact {
     let name = service.name();
     let mut impact = Impact::default();
     for node in service.nodes.values().filter(|node| node.agent() == Some(agent)) {
@@ -123,7 +123,7 @@ fn drain(service: &Service, agent: &AgentId, together_with: &[String]) -> Impact
             instance: node.name.clone(),
             reason: "its persistent volume is on this agent".to_owned(),
         });
-        if !node.is_suspect() && !can_spare(service, node, together_with) {
+        if !is_away(node) && !can_spare(service, node, together_with, cx) {
             let message = format!(
                 "the node {} stops, and the service {name} has too few other ready nodes of its type",
                 node.name
@@ -134,7 +134,7 @@ fn drain(service: &Service, agent: &AgentId, together_with: &[String]) -> Impact
     impact
 }
 
-fn remove_agent(service: &Service, agent: &AgentId, machine: &str) -> Impact {
+fn remove_agent(service: &Service, agent: &AgentId, machine: &str, cx: &Context) -> Impact {
     let on_agent = volumes(service).filter(|volume| volume.agent.id == *agent);
     let volumes = on_agent.map(|volume| volume.id.to_string()).collect();
 
@@ -143,29 +143,42 @@ fn remove_agent(service: &Service, agent: &AgentId, machine: &str) -> Impact {
         // Only the gates know whether the peers have all data, and they can still run while the
         // agent answers.
         let is_replaceable =
-            node.is_suspect() && has_gate(service, node) && can_spare(service, node, &[]);
+            is_away(node) && has_gate(service, node) && can_spare(service, node, &[], cx);
         if node.is_initialized() && !node.is_lost() && !is_replaceable {
             let name = service.name();
             let message = format!("the volume of {} of the service {name} is given up", node.name);
-            harms.push(Harm::new(HarmKind::DataLoss, machine, message).remedy(format!(
-                "while {machine} runs, `mezzo service node replace {name} {}` saves it",
-                node.name
-            )));
+            let mut harm = Harm::new(HarmKind::DataLoss, machine, message);
+            // Without a gate, that command deletes the data too.
+            if has_gate(service, node) {
+                harm = harm.remedy(format!(
+                    "while {machine} runs, `mezzo service node replace {name} {}` saves it",
+                    node.name
+                ));
+            }
+            harms.push(harm);
         }
     }
     Impact { harms, volumes, ..Impact::default() }
 }
 
-/// Returns whether at least half the nodes of a type are ready on other agents than that of `node`.
-/// That is the majority of a quorum, or the second server of a pair.
-fn can_spare(service: &Service, node: &Node, leaving: &[String]) -> bool {
+fn is_away(node: &Node) -> bool {
+    node.is_suspect() || node.is_unreachable()
+}
+
+/// Returns whether the majority of a type's nodes, or the second node of a pair, stays ready
+/// without `node` and the agents that are `leaving`.
+fn can_spare(service: &Service, node: &Node, leaving: &[String], cx: &Context) -> bool {
     let leaves = |agent: &AgentId| leaving.iter().any(|other| other == agent.as_str());
     let peers = Vec::from_iter(service.of_type(&node.kind));
     let remaining = peers
         .iter()
         .filter(|peer| peer.agent() != node.agent() && !peer.agent().is_some_and(leaves))
-        .filter(|peer| peer.is_ready() && !peer.is_suspect());
-    remaining.count() * 2 >= peers.len()
+        // A drain deactivates its agent at once, while a gate may keep the node ready for long.
+        .filter(|peer| !peer.condition.deactivated && !cx.is_draining(peer))
+        .filter(|peer| peer.is_ready() && !is_away(peer));
+
+    let needed = if peers.len() == 2 { 1 } else { peers.len() / 2 + 1 };
+    remaining.count() >= needed
 }
 
 fn volumes(service: &Service) -> impl Iterator<Item = &Volume> {

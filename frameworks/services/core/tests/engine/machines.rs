@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 
+use mezzo_harms::Action;
 use mezzo_services_core::api::{NodeAction, NodeState, ServiceState};
 
 use crate::cluster::{AGENTS, Condition};
@@ -232,4 +233,35 @@ fn node_on_a_deactivated_agent_restarts_only_after_the_reactivation() {
 
     world.cluster.set_deactivated(agent, false);
     assert!(world.finish().contains("stop data-1"));
+}
+
+fn has_harm(world: &World, action: &Action) -> bool {
+    !world.scheduler.impact(world.scheduler.service("db").unwrap(), action).harms.is_empty()
+}
+
+#[test]
+fn second_drain_cannot_count_on_the_node_of_the_first() {
+    let mut world = World::deployed();
+    let agent_id = world.agent_of("data-2").to_string();
+    let drain = Action::Drain { agent_id, moves_volumes: false, together_with: Vec::new() };
+    assert!(!has_harm(&world, &drain));
+
+    let first = world.agent_of("data-1");
+    world.cluster.set_deactivated(first, true);
+    world.wait(1);
+    assert!(has_harm(&world, &drain));
+}
+
+#[test]
+fn lost_machine_of_a_node_that_its_peers_can_replace_has_no_sole_copy() {
+    let mut world = World::deployed();
+    let agent = world.agent_of("data-2");
+    let removal = Action::RemoveAgent { agent_id: agent.to_string(), machine: "a".to_owned() };
+    assert!(has_harm(&world, &removal));
+
+    for condition in [Condition::Suspect, Condition::Unreachable] {
+        world.set_condition(agent, condition);
+        world.wait(1);
+        assert!(!has_harm(&world, &removal));
+    }
 }

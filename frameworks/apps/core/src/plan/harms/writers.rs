@@ -1,6 +1,6 @@
 //! The volumes that a plan gives a second writer. Two servers that open the same files lose writes.
 
-use std::path::Path;
+use std::path::{Component, Path, PathBuf};
 
 use mezzo_apps_model::{App, PathId, ProjectMount};
 use mezzo_harms::{Harm, HarmKind, name_list};
@@ -19,32 +19,50 @@ pub(super) fn added(harms: &Harms) -> Vec<Harm> {
     {
         added.extend(old.and_then(|old| second_instance(harms, old, new)));
 
-        let is_known = |mount: &&ProjectMount| old.is_some_and(|old| is_writer(old, mount));
-        let written = new.mounts().iter().filter(|mount| !mount.read_only);
-        for mount in written.filter(|mount| !is_known(mount) && !mount.is_anonymous_in(&new.id)) {
+        let is_known = |mount: &&ProjectMount| {
+            old.is_some_and(|old| {
+                old.instances > 0 && writable(old).any(|own| contains(own, mount))
+            })
+        };
+        for mount in
+            writable(new).filter(|mount| !is_known(mount) && !mount.is_anonymous_in(&new.id))
+        {
             added.extend(second_app(harms, new, mount));
         }
     }
     added
 }
 
+fn writable(app: &App) -> impl Iterator<Item = &ProjectMount> {
+    app.mounts().iter().filter(|mount| !mount.read_only)
+}
+
 /// Returns whether an app can write to any file of a mount.
 fn writes(app: &App, mount: &ProjectMount) -> bool {
-    app.mounts().iter().any(|own| own.name == mount.name && !own.read_only && overlap(own, mount))
+    writable(app).any(|own| overlap(own, mount))
 }
 
 fn overlap(left: &ProjectMount, right: &ProjectMount) -> bool {
-    let [left, right] =
-        [left, right].map(|mount| Path::new(mount.subpath.as_deref().unwrap_or("")));
-    left.starts_with(REPLACED_FILES) == right.starts_with(REPLACED_FILES)
-        && (left.starts_with(right) || right.starts_with(left))
+    contains(left, right) || contains(right, left)
+}
+
+/// Returns whether `outer` has all files of `inner`.
+fn contains(outer: &ProjectMount, inner: &ProjectMount) -> bool {
+    let [outer_path, inner_path] = [outer, inner].map(|mount| {
+        let parts = Path::new(mount.subpath.as_deref().unwrap_or("")).components();
+        PathBuf::from_iter(parts.filter(|part| *part != Component::CurDir))
+    });
+    outer.name == inner.name
+        && outer_path.starts_with(REPLACED_FILES) == inner_path.starts_with(REPLACED_FILES)
+        && inner_path.starts_with(outer_path)
 }
 
 fn is_writer(app: &App, mount: &ProjectMount) -> bool {
     app.instances > 0 && writes(app, mount)
 }
 
-/// Returns whether two apps have written to a volume at the same time, in their stored versions.
+/// Returns whether two apps have written to the files of `mount` at the same time, in their stored
+/// versions.
 fn have_shared(catalog: &Catalog, apps: [&PathId; 2], mount: &ProjectMount) -> bool {
     let wrote_at = |id: &PathId, time| {
         let version = catalog.versions(id).find(|version| *version <= time);
@@ -90,23 +108,32 @@ fn may_share_agents_files(app: &App) -> bool {
         && !constraints.iter().any(|constraint| matches!(constraint.operator(), Operator::Unique))
 }
 
-fn second_app(harms: &Harms, new: &App, mount: &ProjectMount) -> Option<Harm> {
+/// Returns a harm for each app that has had some files of `mount` to itself.
+fn second_app(harms: &Harms, new: &App, mount: &ProjectMount) -> Vec<Harm> {
     let project = new.volume_project();
-    let writers = harms.catalog.apps(&project).filter(|other| {
-        other.volume_project() == project && other.mezzo.job.is_none() && is_writer(other, mount)
+    let others = harms.catalog.apps(&project).filter(|other| {
+        other.id != new.id && other.volume_project() == project && other.mezzo.job.is_none()
     });
-    let [only] = Vec::from_iter(writers)[..] else { return None };
-    if only.instances > 1
-        || !is_writer(harms.after(&only.id)?, mount)
-        || have_shared(harms.catalog, [&new.id, &only.id], mount)
-    {
-        return None;
-    }
+    let writers = Vec::from_iter(others.filter(|other| is_writer(other, mount)));
 
-    let volume = &mount.name;
-    let message =
-        format!("{} writes to the volume {volume} beside {}", new.id, harms.name_of(only));
-    let harm = Harm::new(HarmKind::SecondWriter, &new.id, message)
-        .remedy("to avoid that, mount the volume read-only, or remove the other app");
-    Some(harm.requested_if(harms.names(&only.id)))
+    let loses_sole_use = |writer: &App| {
+        // Of two mounts that overlap, the inner mount has their common files.
+        let overlapping = writable(writer).filter(|own| overlap(own, mount));
+        let mut common = overlapping.map(|own| if contains(mount, own) { own } else { mount });
+        writer.instances == 1
+            && common.any(|files| {
+                writers.iter().all(|other| other.id == writer.id || !is_writer(other, files))
+                    && harms.after(&writer.id).is_some_and(|after| is_writer(after, files))
+                    && !have_shared(harms.catalog, [&new.id, &writer.id], files)
+            })
+    };
+
+    let harm = |writer: &App| {
+        let (volume, name) = (&mount.name, harms.name_of(writer));
+        let message = format!("{} writes to the volume {volume} beside {name}", new.id);
+        Harm::new(HarmKind::SecondWriter, &new.id, message)
+            .remedy("to avoid that, mount the volume read-only, or remove the other app")
+            .requested_if(harms.names(&writer.id))
+    };
+    writers.iter().filter(|writer| loses_sole_use(writer)).map(|writer| harm(writer)).collect()
 }
