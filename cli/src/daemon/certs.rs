@@ -113,7 +113,7 @@ pub(crate) fn issue(
     let certificate_error = |error| Failure::from_error("could not create the certificate", &error);
     let certified = Certified { principal: principal.to_owned(), hosts: host.to_vec() };
     let lifetime = Duration::from_hours(24 * days.unsigned_abs());
-    let key = KeyPair::generate().map_err(certificate_error)?;
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(certificate_error)?;
     let certificate = authority.sign(certified, &key, lifetime).map_err(certificate_error)?;
 
     let path = |name: &str| dir.join(name);

@@ -99,7 +99,7 @@ impl fmt::Debug for Ca {
 
 impl Ca {
     pub fn generate() -> Result<Self, Error> {
-        let key = KeyPair::generate()?;
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
         // Give each CA a unique name. A peer that trusts another CA then reports "unknown issuer",
         // which is clearer than "bad signature".
         let name = format!("Mezzo cluster authority {}", Uuid::new_v4());

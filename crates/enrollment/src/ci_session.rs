@@ -50,7 +50,7 @@ pub async fn export_login(
 
 async fn certify(token: &Token, master: &str) -> Result<(KeyPair, CiResponse), EnrollmentError> {
     let transport = Transport::new(Trust::Pinned(token.ca), master)?;
-    let key = KeyPair::generate()?;
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
     let request = CiRequest { secret: token.secret.clone(), request: SigningRequest::new(&key)? };
     Ok((key, transport.call(CI_PATH, &request).await?))
 }

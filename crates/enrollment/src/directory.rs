@@ -207,7 +207,10 @@ impl Directory {
 
     /// Generates a key, which replaces the current key only if the join succeeds.
     pub(crate) fn new_key_request(&self) -> Result<SigningRequest> {
-        self.write(PENDING_KEY, &KeyPair::generate()?.serialize_pem())?;
+        self.write(
+            PENDING_KEY,
+            &KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?.serialize_pem(),
+        )?;
         self.request_for(PENDING_KEY)
     }
 

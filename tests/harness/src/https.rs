@@ -20,7 +20,10 @@ pub struct HttpsSite {
 impl HttpsSite {
     #[expect(clippy::disallowed_methods, reason = "a test trusts its own router")]
     pub fn generate(host: &'static str) -> Result<Self> {
-        let generated = rcgen::generate_simple_self_signed([host.to_owned()])?;
+        // The benchmarks of handshakes need the kind of key that Mezzo itself creates.
+        let signing_key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
+        let cert = rcgen::CertificateParams::new([host.to_owned()])?.self_signed(&signing_key)?;
+        let generated = rcgen::CertifiedKey { cert, signing_key };
         let mut roots = RootCertStore::empty();
         roots.add(generated.cert.der().clone())?;
         let client = ClientConfig::builder_with_provider(mezzo_tls::crypto_provider())

@@ -63,7 +63,7 @@ fn issuers() -> Issuers {
     };
     let modulus: Vec<u8> = digits.chunks(2).map(byte).collect();
 
-    let pair = rcgen::KeyPair::generate().expect("P-256");
+    let pair = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("P-256");
     let point = pair.public_key_raw();
 
     let set = json!({ "keys": [

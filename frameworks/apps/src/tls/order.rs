@@ -66,7 +66,7 @@ async fn create(host: &str, account: &Account) -> Result<Order, AcmeError> {
         challenge = Some(Challenge { token: offered.token.clone(), answer });
     }
 
-    let key = KeyPair::generate()?.serialize_pem().into();
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?.serialize_pem().into();
     Ok(Order { url: order.url().to_owned(), key, challenge })
 }
 
