@@ -16,8 +16,6 @@ pub(crate) enum ProxyError {
     DoubleSlash,
     #[error("the request has more than {HEADERS_MAX} headers and cookies")]
     TooManyHeaders,
-    #[error("the name of a header contains an invalid character")]
-    HeaderName,
     #[error("the only supported Transfer-Encoding is 'chunked'")]
     TransferCoding,
     #[error("the client sent a malformed body or closed the connection early")]
@@ -52,7 +50,6 @@ impl ProxyError {
             Self::BadRequest
             | Self::DotSegment
             | Self::DoubleSlash
-            | Self::HeaderName
             | Self::TransferCoding
             | Self::Incomplete => StatusCode::BAD_REQUEST,
             Self::TooManyHeaders => StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE,

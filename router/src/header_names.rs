@@ -5,12 +5,6 @@ use http::header::{HeaderMap, HeaderName};
 use crate::forwarded::describes_client;
 use crate::headers::is_hop_by_hop;
 
-/// Returns whether a name is a token (RFC 9110, section 5.1). The parser for HTTP/2 allows more.
-pub(crate) fn is_valid(name: &HeaderName) -> bool {
-    let is_symbol = |byte| b"-!#$%&'*+.^_`|~".contains(&byte);
-    name.as_str().bytes().all(|byte| byte.is_ascii_alphanumeric() || is_symbol(byte))
-}
-
 /// Removes the headers that the sender may not set. `is_trusted` is true for a trusted proxy.
 pub(crate) fn remove_forged(headers: &mut HeaderMap, is_trusted: bool) {
     let forged = headers.keys().filter(|name| is_forged(name, is_trusted));
@@ -32,8 +26,5 @@ fn is_forged(name: &HeaderName, is_trusted: bool) -> bool {
     // CGI, WSGI and PHP do not distinguish symbols such as `_` and `.` from `-`, and a trusted
     // proxy passes such a name on unchecked.
     let imitated = name.as_str().replace(|c: char| !c.is_ascii_alphanumeric(), "-");
-    !is_valid(name)
-        || describes_client(&imitated)
-        || is_hop_by_hop(&imitated)
-        || imitated == "content-length"
+    describes_client(&imitated) || is_hop_by_hop(&imitated) || imitated == "content-length"
 }

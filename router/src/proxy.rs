@@ -20,7 +20,7 @@ use crate::record::Record;
 use crate::table::{Entry, Options};
 use crate::transfer::{Transfer, UploadState};
 use crate::upload::Upload;
-use crate::{forwarded, header_names, headers};
+use crate::{forwarded, headers};
 
 pub(crate) fn respond(
     transfer: Rc<Transfer>,
@@ -66,9 +66,6 @@ async fn route(
 ) -> Result<Response<Source>, ProxyError> {
     if head.headers.len() > HEADERS_MAX {
         return Err(ProxyError::TooManyHeaders);
-    }
-    if head.version == Version::HTTP_2 && !head.headers.keys().all(header_names::is_valid) {
-        return Err(ProxyError::HeaderName);
     }
 
     let client = &transfer.client;

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::pin::pin;
 
 use bytes::Bytes;
-use http::{HeaderMap, HeaderName, Request, Response};
+use http::{HeaderMap, Request, Response};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
 use hyper::client::conn::http2::{SendRequest, handshake};
@@ -109,18 +109,6 @@ async fn request_that_crashes_its_backends_reaches_only_two() {
         assert_eq!(client.send_request(request).await.unwrap().status(), 502);
         assert_eq!(reached.len(), 2, "gRPC: {is_grpc}");
     }
-}
-
-#[tokio::test]
-async fn refuses_header_name_that_http1_forbids() {
-    let (router, address) = start(Limits::default());
-    set(&router, "web", [""; 0]);
-    let mut client = connect(Wire::open(address, "").await).await;
-
-    let mut request = upload(0);
-    request.headers_mut().insert(HeaderName::from_lowercase(b"a\"b").unwrap(), 1.into());
-
-    assert_eq!(client.send_request(request).await.unwrap().status(), 400);
 }
 
 #[tokio::test]
