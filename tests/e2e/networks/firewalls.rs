@@ -27,6 +27,10 @@ fn saved_firewall_loads_at_boot_and_brings_back_no_mapping() -> Result<()> {
         "ip link delete wg0; ip link delete mezzo0; nft flush ruleset; nft -f {saved}"
     ));
     fixture.cluster.start_agent()?;
+    // Until then, the new task would get another port.
+    wait("the end of the old task", || {
+        (fixture.row("bridged")["state"] != "TASK_RUNNING").then_some(())
+    });
     let server = "printf host >index.html; exec busybox httpd -f -p 31000";
     fixture.shell(&["-d", "--ports=1"], server);
     assert_eq!(page("127.0.0.1:31000"), "host");

@@ -2,7 +2,7 @@
 //! adopts or replaces the programs.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
 use mezzo_agent_accounting::{Accounting, Object, PortPolicy, ReuseOutcome};
@@ -48,13 +48,10 @@ fn denials(accounting: &Accounting) -> impl Fn(&Task) -> u64 {
 /// Returns the path of the example program `hold`, which cargo builds with the tests.
 pub fn hold_binary() -> PathBuf {
     let test_binary = std::env::current_exe().expect("a path");
-    let target = test_binary.parent().and_then(Path::parent).expect("target directory");
-    let path = target.join("examples/hold");
-    assert!(
-        path.exists(),
-        "{path:?} is missing: build with `cargo test --workspace --examples --test kernel`"
-    );
-    path
+    let mut candidates = test_binary.ancestors().map(|parent| parent.join("examples/hold"));
+    candidates.find(|path| path.exists()).expect(
+        "the example is missing: build with `cargo test --workspace --examples --test kernel`",
+    )
 }
 
 struct OwnerProcess(Child);
