@@ -204,28 +204,32 @@ impl Recipe {
 }
 
 /// Returns the shared libraries and the loader of a program, each by its path in the image. A
-/// static program has neither.
-///
-/// The libraries from the directory `own` go beside the C library, where the loader always looks.
+/// static program has neither. `own` is a further directory to search.
 fn libraries_of(program: &Path, own: Option<&Path>) -> io::Result<Vec<(PathBuf, PathBuf)>> {
     let mut ldd = Command::new(LDD);
     ldd.arg(program).env_clear().envs(own.map(|directory| ("LD_LIBRARY_PATH", directory)));
     let listing = String::from_utf8_lossy(&ldd.output()?.stdout).into_owned();
 
-    // A line is `NAME => PATH (ADDRESS)` or `PATH (ADDRESS)`, and the path may contain spaces.
-    let paths = listing.lines().filter_map(|line| line.get(line.find('/')?..line.rfind(" (0x")?));
-    let paths: Vec<&Path> = paths.map(Path::new).collect();
-    let c_library = paths.iter().find(|path| path.ends_with(C_LIBRARY));
+    Ok(place_libraries(&listing))
+}
 
-    let mut libraries = Vec::new();
-    for path in &paths {
-        let target = match (c_library, path.file_name()) {
-            (Some(c_library), Some(name)) if path.parent() == own => c_library.with_file_name(name),
-            _ => path.to_path_buf(),
-        };
-        libraries.push((target, path.to_path_buf()));
-    }
-    Ok(libraries)
+/// Puts each library of ldd's `listing` beside the C library. The image has no `ld.so.cache`, so its
+/// loader would not search a directory such as `/usr/local/lib`.
+fn place_libraries(listing: &str) -> Vec<(PathBuf, PathBuf)> {
+    // A line is `NAME => PATH (ADDRESS)`, or the loader's `PATH (ADDRESS)`. A path may have spaces.
+    let entries = listing.lines().filter_map(|line| {
+        let path = Path::new(line.get(line.find('/')?..line.rfind(" (0x")?)?);
+        Some((path, line.contains(" => ")))
+    });
+    let c_library = entries.clone().map(|(path, _)| path).find(|path| path.ends_with(C_LIBRARY));
+
+    let place = |(path, is_library): (&Path, bool)| match (c_library, path.file_name()) {
+        (Some(c_library), Some(name)) if is_library => {
+            (c_library.with_file_name(name), path.into())
+        }
+        _ => (path.into(), path.into()),
+    };
+    entries.map(place).collect()
 }
 
 struct HashingWriter<'a> {
@@ -242,5 +246,23 @@ impl Write for HashingWriter<'_> {
 
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn libraries_go_where_the_loader_always_looks() {
+        let listing = "linux-vdso.so.1 (0x1)
+            libgcc_s.so.1 => /opt/gcc 16/libgcc_s.so.1 (0x2)
+            libc.so.6 => /lib/gnu/libc.so.6 (0x3)
+            /lib64/ld.so.2 (0x4)";
+
+        let (targets, _): (Vec<_>, Vec<_>) = place_libraries(listing).into_iter().unzip();
+
+        let expected = ["/lib/gnu/libgcc_s.so.1", "/lib/gnu/libc.so.6", "/lib64/ld.so.2"];
+        assert_eq!(targets, expected.map(PathBuf::from));
     }
 }
