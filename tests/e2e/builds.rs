@@ -7,6 +7,7 @@
 //! - `running_build`: a build that never ends, into which a test injects a fault
 //! - `sources`: the directories that the tests build
 
+mod buildkit;
 mod cache;
 mod copies;
 mod deployments;

@@ -160,7 +160,13 @@ pub const POSTGRES: &[Package] = &[PYTHON_VENV];
 pub const NETWORK: &[Package] = &[JDK, IPERF];
 
 /// Packages for the suite `builds`.
-pub const BUILDS: &[Package] = &[PEBBLE];
+pub const BUILDS: &[Package] = &[
+    PEBBLE,
+    program("runc", "runc", "runs the steps of BuildKit"),
+    program("bzip2", "bzip2", "compresses an archive for ADD"),
+    program("xz-utils", "xz", "compresses an archive for ADD"),
+    program("zstd", "zstd", "compresses an archive for ADD"),
+];
 
 /// Packages for the suite `router`.
 pub const ROUTER: &[Package] = &[

@@ -9,7 +9,8 @@
 //! | `mounts/` | The directories of `RUN --mount=type=cache` |
 //! | `workspaces/` | The contexts and the temporary files of each build |
 
-use std::collections::BTreeSet;
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt;
@@ -29,26 +30,36 @@ const STORAGE_DIR: &str = "storage";
 const MOUNTS_DIR: &str = "mounts";
 const WORKSPACES_DIR: &str = "workspaces";
 
-/// Maximum number of cached steps. Buildah looks at each of them for each step of a build.
+/// Maximum number of cached steps. Buildah reads the list of all steps for each call.
 const IMAGES_MAX: usize = 512;
+/// By default, a cache may have this fraction of its disk.
+const DISK_SHARE_DIVISOR: u64 = 5;
 /// The unit of `st_blocks`.
 const BLOCK_BYTES: u64 = 512;
 
 /// The program that may change the lists of a [`Storage`].
 pub trait ImageRemover {
     /// Removes images, and those of their ancestors and layers that no other image needs.
-    fn remove_images(&self, storage: &Storage, ids: &[Digest]) -> io::Result<()>;
+    fn remove_images(&self, ids: &[Digest]) -> io::Result<()>;
 }
 
 pub struct Cache {
     directory: PathBuf,
     bytes_max: u64,
     boot_id: String,
+    /// The time of use for all images of this build, so that none is older than its children.
+    opened: SystemTime,
 }
 
 impl Cache {
+    /// Returns the default size of a cache in `directory`.
+    pub fn default_bytes_max(directory: &Path) -> io::Result<u64> {
+        let disk = nix::sys::statvfs::statvfs(directory)?;
+        Ok(disk.blocks() * disk.fragment_size() / DISK_SHARE_DIVISOR)
+    }
+
     pub fn new(directory: &Path, bytes_max: u64, boot_id: String) -> Cache {
-        Cache { directory: directory.to_owned(), bytes_max, boot_id }
+        Cache { directory: directory.to_owned(), bytes_max, boot_id, opened: SystemTime::now() }
     }
 
     pub fn storage(&self) -> Storage {
@@ -92,6 +103,11 @@ impl Cache {
         tempfile::tempdir_in(parent)
     }
 
+    /// Records that this build has used an image. The least recently used images go first.
+    pub fn note_use(&self, image: Digest) -> io::Result<()> {
+        File::open(self.storage().image_dir(image))?.set_modified(self.opened)
+    }
+
     /// Makes the next build verify the layers.
     pub fn distrust(&self) {
         let _ = fs::remove_file(self.directory.join(VERIFIED_FILE));
@@ -127,13 +143,40 @@ impl Cache {
             return Ok(true);
         }
 
-        let storage = self.storage();
-        let old_results = old_results(&storage)?;
+        let old_results = self.old_results()?;
         if !old_results.is_empty() {
             println!("Removing old results from the build cache");
-            remover.remove_images(&storage, &old_results)?;
+            remover.remove_images(&old_results)?;
         }
         Ok(!self.is_too_large()?)
+    }
+
+    /// Returns the least recently used images, children first, without which the cache fits. It
+    /// leaves room for further steps, so that not each build has to shrink the cache.
+    fn old_results(&self) -> io::Result<Vec<Digest>> {
+        let storage = self.storage();
+        let mut images = storage.images()?;
+        images.sort_by_cached_key(|image| {
+            Reverse(storage.image_dir(image.id).metadata().and_then(|dir| dir.modified()).ok())
+        });
+
+        let layers = storage.layers()?;
+        let mut uncounted = BTreeMap::from_iter(layers.iter().map(|layer| (layer.id, layer)));
+        let mut bytes = tree_bytes(self.mounts_dir());
+        let mut kept = 0;
+
+        for image in images.iter().take(IMAGES_MAX / 4 * 3) {
+            let mut next = image.layer;
+            while let Some(layer) = next.and_then(|id| uncounted.remove(&id)) {
+                bytes += layer.diff_size + self.layers().bytes_of(std::slice::from_ref(layer));
+                next = layer.parent;
+            }
+            if bytes > self.bytes_max / 4 * 3 {
+                break;
+            }
+            kept += 1;
+        }
+        Ok(images[kept..].iter().rev().map(|image| image.id).collect())
     }
 
     /// Empties the cache. If the build is killed meanwhile, the next build removes the remaining
@@ -171,20 +214,6 @@ fn is_intact(storage: &Storage) -> bool {
         println!("Verifying the build cache");
     }
     layers.iter().all(|layer| storage.write_archive(layer, io::sink()).is_ok())
-}
-
-/// Returns the images of the older half of the layers on which no other layer builds, newest first.
-/// The layers that later builds share, such as those with dependencies, are not among them.
-fn old_results(storage: &Storage) -> io::Result<Vec<Digest>> {
-    let layers = storage.layers()?;
-    let parents: BTreeSet<Digest> = layers.iter().filter_map(|layer| layer.parent).collect();
-    let mut leaves: Vec<Digest> =
-        layers.iter().map(|layer| layer.id).filter(|id| !parents.contains(id)).collect();
-    leaves.truncate(leaves.len() / 2);
-
-    let mut images = storage.images()?;
-    images.retain(|image| image.layer.is_some_and(|layer| leaves.contains(&layer)));
-    Ok(images.iter().rev().map(|image| image.id).collect())
 }
 
 /// Returns the disk space of a directory. Skips the files that other builds remove meanwhile.
@@ -227,7 +256,7 @@ mod tests {
     struct Requests(RefCell<Vec<Digest>>);
 
     impl ImageRemover for Requests {
-        fn remove_images(&self, _storage: &Storage, ids: &[Digest]) -> io::Result<()> {
+        fn remove_images(&self, ids: &[Digest]) -> io::Result<()> {
             self.0.borrow_mut().extend(ids);
             Ok(())
         }
@@ -274,16 +303,22 @@ mod tests {
     #[test]
     fn large_cache_loses_its_old_results_and_then_everything() {
         let directory = tempfile::tempdir().unwrap();
-        let cache = Cache::new(directory.path(), 10, "boot".to_owned());
+        let cache = Cache::new(directory.path(), 24, "boot".to_owned());
         add_image(&cache.storage(), "dependencies", None);
-        for version in ["v1", "v2", "v3", "v4"] {
+        for version in ["ver1", "ver2", "ver3", "ver4"] {
             add_image(&cache.storage(), version, Some("dependencies"));
+        }
+        let mut build = Cache::new(directory.path(), 0, String::new());
+        for version in ["ver2", "ver3", "ver4", "ver1"] {
+            build.opened += std::time::Duration::from_secs(1);
+            build.note_use(id_of("dependencies")).unwrap();
+            build.note_use(id_of(version)).unwrap();
         }
         let requests = Requests::default();
 
         cache.lock(&requests).unwrap();
 
-        assert_eq!(requests.0.into_inner(), [id_of("v2"), id_of("v1")]);
+        assert_eq!(requests.0.into_inner(), ["ver2", "ver3", "ver4"].map(id_of));
         assert!(!cache.storage().directory().exists());
     }
 

@@ -6,18 +6,14 @@ use std::process::ExitStatus;
 use mezzo_builds::{BuildFailure, FailureKind};
 
 /// The beginning of the line with which Buildah ends after a failure.
-const ERROR_PREFIX: &str = "\nError: ";
+const ERROR_PREFIX: &str = "Error: ";
 
 /// Phrases in that line, and their meaning. The first match counts.
-const PHRASES: [(&str, FailureKind); 7] = [
-    ("building at STEP", FailureKind::Dockerfile),
+const PHRASES: [(&str, FailureKind); 3] = [
     // A mirror may say this although the registry behind it is out of reach.
     ("manifest unknown", FailureKind::BaseImage),
     ("pinging container registry", FailureKind::Registry),
     ("docker://", FailureKind::BaseImage),
-    ("mounting", FailureKind::Other),
-    ("committing", FailureKind::Other),
-    ("storage", FailureKind::Other),
 ];
 
 pub fn is_disk_full(error: &io::Error) -> bool {
@@ -32,54 +28,65 @@ pub fn io_failure(action: &'static str) -> impl FnOnce(io::Error) -> BuildFailur
     }
 }
 
-/// Explains a failure of Buildah by the end of its output, since all failures have the same exit
-/// code or that of a `RUN`.
-pub fn diagnose(status: ExitStatus, output: &str) -> BuildFailure {
-    // The command of a `RUN` reports a full disk before Buildah's line.
-    if let Some(line) = output.lines().find(|line| reports_full_disk(line)) {
-        return FailureKind::DiskFull.because(line.trim());
-    }
+/// Describes an error in the files of a step.
+pub fn step_failure(error: io::Error) -> BuildFailure {
+    let kind = if is_disk_full(&error) { FailureKind::DiskFull } else { FailureKind::Dockerfile };
+    kind.because(error)
+}
 
-    let output = format!("\n{output}");
-    let (Some(_), Some((_, error))) = (status.code(), output.rsplit_once(ERROR_PREFIX)) else {
-        return FailureKind::Other.because(format_args!("Buildah ended with {status}"));
+/// Explains a failure of Buildah by the end of its output, since all failures have the same exit
+/// code.
+pub fn diagnose(status: ExitStatus, output: &str) -> BuildFailure {
+    let error = match last_error(status, output) {
+        Ok(error) => error,
+        Err(failure) => return failure,
     };
 
-    if let Some(advice) = advice(error) {
-        return FailureKind::Dockerfile.because(advice);
+    if error.contains("insufficient UIDs or GIDs") {
+        let reason = "a file of a base image has an owner above 65535; use another base image";
+        return FailureKind::Dockerfile.because(reason);
     }
 
     let phrase = PHRASES.into_iter().find(|(phrase, _)| error.contains(phrase));
-    let kind = phrase.map_or(FailureKind::Dockerfile, |(_, kind)| kind);
-    kind.because(essence(error.trim_end()))
+    let kind = phrase.map_or(FailureKind::Other, |(_, kind)| kind);
+    // The calls that lead to a failed pull tell the user nothing.
+    kind.because(error.rsplit_once("initializing source docker://").map_or(&*error, |(_, end)| end))
 }
 
-/// Explains the errors in valid or common Dockerfiles for which Buildah names no next step.
-fn advice(error: &str) -> Option<String> {
-    if error.contains("secret should have syntax") && error.contains("env=") {
-        let replacement = "RUN --mount=type=secret,id=ID NAME=$(cat /run/secrets/ID) COMMAND";
-        return Some(format!("a secret mount cannot have env=; use {replacement}"));
-    }
-    if error.contains("parsing chmod") {
-        return Some("--chmod needs an octal mode, such as 0755".to_owned());
+/// Explains the failure of a `RUN`.
+pub fn diagnose_command(status: ExitStatus, output: &str) -> BuildFailure {
+    // Buildah's pipes belong to root.
+    if ["/dev/stdout", "/dev/stderr"]
+        .iter()
+        .any(|path| output.contains(&format!("{path}: Permission denied")))
+    {
+        let reason =
+            "opening /dev/stdout or /dev/stderr without root is not supported; write >&1 or >&2";
+        return FailureKind::Dockerfile.because(reason);
     }
 
-    let (sources, rest) = error.split_once("copier: stat: \"")?;
-    let (path, problem) = rest.split_once('"')?;
-    let is_missing = problem.contains("no such file") && sources.contains("/context\": ");
-    let path = path.trim_start_matches('/');
-    is_missing.then(|| format!("the context has no {path}; check the path, and .dockerignore"))
+    match last_error(status, output) {
+        Ok(error) => FailureKind::Dockerfile.because(error),
+        Err(failure) => failure,
+    }
+}
+
+/// Returns the message with which Buildah has ended, unless the failure has another explanation.
+fn last_error(status: ExitStatus, output: &str) -> Result<String, BuildFailure> {
+    // The command of a `RUN` reports a full disk before Buildah's line.
+    if let Some(line) = output.lines().find(|line| reports_full_disk(line)) {
+        return Err(FailureKind::DiskFull.because(line.trim()));
+    }
+
+    match (status.code(), output.rsplit_once(ERROR_PREFIX)) {
+        (Some(_), Some((_, error))) => Ok(error.trim_end().to_owned()),
+        _ => Err(FailureKind::Other.because(format_args!("Buildah ended with {status}"))),
+    }
 }
 
 fn reports_full_disk(line: &str) -> bool {
     let line = line.to_ascii_lowercase();
     line.contains("no space left on device") || line.contains("disk quota exceeded")
-}
-
-/// Drops the calls that lead to a failed pull, and the dump that follows an unknown instruction.
-fn essence(error: &str) -> &str {
-    let error = error.rsplit_once("initializing source docker://").map_or(error, |(_, end)| end);
-    error.split_once(" &imagebuilder.").map_or(error, |(start, _)| start)
 }
 
 #[cfg(test)]
@@ -95,10 +102,11 @@ mod tests {
 
     #[test]
     fn blames_the_step_and_not_the_errors_that_its_command_prints() {
-        let output = "Error: docker://a\nError: building at STEP \"RUN make\": exit status 3\n";
+        let output = "Error: docker://a\nError: exit status 3\n";
 
-        let reason = "building at STEP \"RUN make\": exit status 3".to_owned();
-        assert_eq!(failure(output), (FailureKind::Dockerfile, reason));
+        let failure = diagnose_command(ExitStatus::from_raw(3 << 8), output);
+
+        assert_eq!(failure, FailureKind::Dockerfile.because("exit status 3"));
     }
 
     #[test]
@@ -113,17 +121,8 @@ mod tests {
     }
 
     #[test]
-    fn names_a_file_that_the_context_lacks() {
-        let output = "Error: building at STEP \"COPY a /\": checking on sources under \
-                      \"/cache/w/context\": copier: stat: \"/a\": no such file or directory";
-
-        assert_eq!(failure(output).1, "the context has no a; check the path, and .dockerignore");
-    }
-
-    #[test]
     fn finds_a_full_disk_in_the_output_of_a_command() {
-        let output =
-            "dd: No space left on device\nError: building at STEP \"RUN dd\": exit status 1";
+        let output = "dd: No space left on device\nError: exit status 1";
 
         assert_eq!(failure(output).0, FailureKind::DiskFull);
     }

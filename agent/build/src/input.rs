@@ -1,12 +1,14 @@
 //! Reads the standard input of the task.
 
-use std::fs;
+use std::fs::{self, File};
 use std::io::{self, BufRead, Read};
 use std::path::Path;
+use std::time::{Duration, UNIX_EPOCH};
 
 use mezzo_builds::{BuildFailure, BuildRequest, BuildTask, FailureKind};
 
 use crate::diagnosis::is_disk_full;
+use crate::files::Root;
 
 /// Reads the request, and checks that an agent of `architecture` can fulfil it.
 pub fn read_request(input: impl BufRead, architecture: &str) -> Result<BuildRequest, BuildFailure> {
@@ -40,13 +42,23 @@ pub fn unpack_contexts(input: impl Read, directory: &Path) -> Result<(), BuildFa
 fn unpack(input: impl Read, directory: &Path) -> io::Result<()> {
     let mut archive = tar::Archive::new(input);
     archive.set_preserve_permissions(true);
+    let mut times = Vec::new();
 
     for entry in archive.entries()? {
         let mut entry = entry?;
         if entry.path()? == Path::new(BuildTask::END_ENTRY) {
+            // Each new file has changed the time of its directory.
+            for (path, time) in times {
+                File::open(path)?.set_modified(time)?;
+            }
             return fs::create_dir_all(directory.join(BuildTask::CONTEXT_DIR));
         }
-        entry.unpack_in(directory)?;
+
+        if entry.unpack_in(directory)? && entry.header().entry_type().is_dir() {
+            let time = UNIX_EPOCH.checked_add(Duration::from_secs(entry.header().mtime()?));
+            let path = Root::new(directory.to_owned()).resolve(entry.path()?)?;
+            times.push((path, time.unwrap_or(UNIX_EPOCH)));
+        }
     }
     Err(io::Error::other("the context is incomplete"))
 }

@@ -3,27 +3,20 @@
 use std::path::Path;
 use std::{fs, io};
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use crate::cache::Cache;
 use crate::digest::Digest;
+use crate::image::Image;
 use crate::layers::Blob;
+use crate::storage::Storage;
 
 const SCHEMA_VERSION: u8 = 2;
 const MANIFEST_TYPE: &str = "application/vnd.oci.image.manifest.v1+json";
 const CONFIG_TYPE: &str = "application/vnd.oci.image.config.v1+json";
 const LAYER_TYPE: &str = "application/vnd.oci.image.layer.v1.tar+zstd";
+const PLAIN_LAYER_TYPE: &str = "application/vnd.oci.image.layer.v1.tar";
 const LAYOUT_MARKER: &str = r#"{"imageLayoutVersion": "1.0.0"}"#;
-
-#[derive(Deserialize)]
-struct Config {
-    rootfs: RootFs,
-}
-
-#[derive(Deserialize)]
-struct RootFs {
-    diff_ids: Option<Vec<Digest>>,
-}
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -51,37 +44,41 @@ struct Descriptor {
 
 /// Writes the layout of `image` into `directory`, and its layers into the cache. `is_fresh`
 /// compresses even those layers that the cache has.
-///
-/// The configuration stays as Buildah wrote it. OCI allows Docker's additional fields, such as
-/// `Healthcheck`, and an image from the cache keeps its digest.
-pub fn export(cache: &Cache, image: Digest, is_fresh: bool, directory: &Path) -> io::Result<()> {
-    let config = cache.storage().config(image)?;
-    let Config { rootfs } = serde_json::from_slice(&config)?;
-
+pub fn export(cache: &Cache, image: &Image, is_fresh: bool, directory: &Path) -> io::Result<()> {
+    let storage = cache.storage();
     let mut layers = Vec::new();
-    for diff in rootfs.diff_ids.unwrap_or_default() {
+
+    for &diff in &image.rootfs.diff_ids {
         let Blob { digest, bytes } = match cache.layers().find(diff) {
             Some(blob) if !is_fresh => blob,
-            _ => compress(cache, diff)?,
+            _ => cache.layers().compress(&storage, &storage.layer(diff)?, diff)?,
         };
         layers.push(Descriptor { media_type: LAYER_TYPE, digest, size: bytes });
     }
+    write_layout(image, layers, directory).map(drop)
+}
 
-    let config = write_blob(directory, CONFIG_TYPE, &config)?;
+/// Writes a layout without its layers, which Buildah finds in `storage`. Returns the image's id.
+pub fn describe_stored(storage: &Storage, image: &Image, directory: &Path) -> io::Result<Digest> {
+    let describe = |&digest: &Digest| {
+        let size = storage.layer(digest)?.diff_size;
+        Ok(Descriptor { media_type: PLAIN_LAYER_TYPE, digest, size })
+    };
+    let layers = image.rootfs.diff_ids.iter().map(describe).collect::<io::Result<_>>()?;
+    write_layout(image, layers, directory)
+}
+
+fn write_layout(image: &Image, layers: Vec<Descriptor>, directory: &Path) -> io::Result<Digest> {
+    let config = write_blob(directory, CONFIG_TYPE, &serde_json::to_vec(image)?)?;
+    let id = config.digest;
     let manifest =
         Manifest { schema_version: SCHEMA_VERSION, media_type: MANIFEST_TYPE, config, layers };
     let manifest = write_blob(directory, MANIFEST_TYPE, &serde_json::to_vec(&manifest)?)?;
 
     let index = Index { schema_version: SCHEMA_VERSION, manifests: [manifest] };
     fs::write(directory.join("oci-layout"), LAYOUT_MARKER)?;
-    fs::write(directory.join("index.json"), serde_json::to_vec(&index)?)
-}
-
-fn compress(cache: &Cache, diff: Digest) -> io::Result<Blob> {
-    let storage = cache.storage();
-    let layer = storage.layers()?.into_iter().rfind(|layer| layer.diff_digest == Some(diff));
-    let layer = layer.ok_or_else(|| io::Error::other("a layer is missing from the cache"))?;
-    cache.layers().compress(&storage, &layer, diff)
+    fs::write(directory.join("index.json"), serde_json::to_vec(&index)?)?;
+    Ok(id)
 }
 
 fn write_blob(layout: &Path, media_type: &'static str, content: &[u8]) -> io::Result<Descriptor> {
@@ -115,16 +112,17 @@ mod tests {
         let path = |name: &str| directory.path().join(name);
         let cache = Cache::new(directory.path(), u64::MAX, String::new());
         add_image(&cache.storage(), "a", None);
+        let image = cache.storage().config(id_of("a")).unwrap();
 
-        export(&cache, id_of("a"), false, &path("first")).unwrap();
+        export(&cache, &image, false, &path("first")).unwrap();
         let index = read_json(&path("first/index.json"));
         let manifest = read_json(&path("first/blobs/sha256").join(hex_of(&index["manifests"][0])));
         let layer = path(BuildTask::LAYERS_DIR).join(hex_of(&manifest["layers"][0]));
         assert_eq!(zstd::decode_all(&fs::read(layer).unwrap()[..]).unwrap(), b"header:a");
 
         fs::write(file_of(&cache.storage(), "a"), "b").unwrap();
-        export(&cache, id_of("a"), false, &path("second")).unwrap();
+        export(&cache, &image, false, &path("second")).unwrap();
         assert_eq!(read_json(&path("second/index.json")), index);
-        export(&cache, id_of("a"), true, &path("third")).unwrap_err();
+        export(&cache, &image, true, &path("third")).unwrap_err();
     }
 }

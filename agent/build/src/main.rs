@@ -3,23 +3,33 @@
 //!
 //! - `input` receives the request and the contexts.
 //! - `cache` shares the role's cache with other builds, and keeps it small and intact.
-//! - `buildah` runs the build. `registries` writes its settings, `dockerfile` closes the gaps in
-//!   its cache keys, `output` relays its output, and `diagnosis` explains its failures.
-//! - `storage` and `tar_split` read the image from Buildah's storage, `layers` compresses the new
+//! - `dockerfile` turns the Dockerfile into a `plan` and the configuration of the `image`, while
+//!   `base_images` pulls the images that it names. `registries` writes the settings for that.
+//! - `builder` carries out the plan, one container of `buildah` for each step. `files` copies into
+//!   the container. `runner` runs a command there, perhaps `offline`, and `output` relays its text.
+//! - `storage` and `tar_split` read the layers from Buildah's storage, `layers` compresses the new
 //!   layers, and `layout` describes the image for the agent.
+//! - `diagnosis` explains failures.
 //!
 //! The program handles no signal. The next build removes the files of a build that was killed.
 
+mod base_images;
 mod buildah;
+mod builder;
 mod cache;
 mod diagnosis;
 mod digest;
 mod dockerfile;
+mod files;
+mod image;
 mod input;
 mod layers;
 mod layout;
+mod offline;
 mod output;
+mod plan;
 mod registries;
+mod runner;
 mod storage;
 mod tar_split;
 
@@ -29,13 +39,17 @@ use std::io::{self, Write};
 use std::path::Path;
 use std::process::ExitCode;
 
-use mezzo_builds::{BuildFailure, BuildTask, BuilderSettings, FailureKind, Outcome};
+use mezzo_builds::{BuildFailure, BuildRequest, BuildTask, BuilderSettings, FailureKind, Outcome};
 use mezzo_types::{TERMINATION_MESSAGE_BYTES_MAX, TERMINATION_MESSAGE_FILE};
 use nix::fcntl::{FallocateFlags, fallocate};
 
-use crate::buildah::Buildah;
+use crate::base_images::BaseImages;
+use crate::buildah::{Buildah, mount_tmpfs};
+use crate::builder::Builder;
 use crate::cache::Cache;
 use crate::diagnosis::io_failure;
+use crate::image::Image;
+use crate::plan::Plan;
 
 const SANDBOX_VARIABLE: &str = "MESOS_SANDBOX";
 const BOOT_ID_PATH: &str = "/proc/sys/kernel/random/boot_id";
@@ -80,16 +94,47 @@ fn run(sandbox: &Path, settings: &[u8]) -> Result<(), BuildFailure> {
     let mut stdin = io::stdin().lock();
     let request = input::read_request(&mut stdin, &settings.architecture)?;
 
-    let buildah = Buildah::prepare(&settings).map_err(io_failure("prepare Buildah"))?;
     let boot_id = fs::read_to_string(BOOT_ID_PATH).map_err(io_failure("read the boot id"))?;
-    let cache = Cache::new(Path::new(BuildTask::CACHE_PATH), settings.cache_bytes_max, boot_id);
+    let directory = Path::new(BuildTask::CACHE_PATH);
+    let share = Cache::default_bytes_max(directory).map_err(io_failure("open the cache"))?;
+    let cache = Cache::new(directory, settings.cache_bytes_max.unwrap_or(share), boot_id);
+    let mut buildah =
+        Buildah::prepare(&settings, &cache.storage()).map_err(io_failure("prepare Buildah"))?;
     let _lock = cache.lock(&buildah).map_err(io_failure("open the cache"))?;
     let workspace = cache.workspace().map_err(io_failure("open the cache"))?;
 
+    // Buildah's records of a container have its variables, which must not reach the disk.
+    mount_tmpfs(&cache.storage().containers_dir(), "mode=0755")
+        .map_err(io_failure("prepare Buildah"))?;
+    buildah.use_temporary_dir(workspace.path());
+
     input::unpack_contexts(stdin, workspace.path())?;
-    let image = buildah.build(&request, &cache, workspace.path())?;
+    let image = build(&request, &settings, &buildah, &cache, workspace.path())?;
 
     let layout_dir = sandbox.join(BuildTask::LAYOUT_DIR);
-    let exported = layout::export(&cache, image, request.no_cache, &layout_dir);
+    let exported = layout::export(&cache, &image, request.no_cache, &layout_dir);
     exported.inspect_err(|_| cache.distrust()).map_err(io_failure("export the image"))
+}
+
+/// Builds the contexts in `workspace`. The layers of the result are in the cache's storage.
+fn build(
+    request: &BuildRequest,
+    settings: &BuilderSettings,
+    buildah: &Buildah,
+    cache: &Cache,
+    workspace: &Path,
+) -> Result<Image, BuildFailure> {
+    let mut bases =
+        BaseImages::open(buildah, cache, request.pull).map_err(io_failure("read the logins"))?;
+    let Plan { steps, mut image } = dockerfile::plan(request, settings, &mut bases)?;
+    let logins_hidden = bases.close().map_err(io_failure("hide the logins"))?;
+
+    let builder = Builder::new(buildah, cache, request, workspace, logins_hidden);
+    if let Some(id) = builder.build(&steps)? {
+        // The time is that of the last layer, so that an image from the cache keeps its digest.
+        let files = cache.storage().config(id).map_err(io_failure("read the cache"))?;
+        image.rootfs = files.rootfs;
+        image.created = files.created.or(image.created);
+    }
+    Ok(image)
 }

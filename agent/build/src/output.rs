@@ -1,34 +1,64 @@
-//! Relays the output of a program, and keeps its end.
+//! Runs the command of a step, and relays its output.
 
 use std::io::{self, Read, Write};
 use std::process::{Command, ExitStatus, Stdio};
+use std::{fs, thread};
+
+use nix::sys::prctl::set_child_subreaper;
+use nix::sys::signal::{Signal, kill};
+use nix::sys::wait::waitpid;
+use nix::unistd::Pid;
 
 /// Enough for Buildah's error, and the last lines of the command that has caused it.
 const TAIL_BYTES: usize = 8 << 10;
 
 /// Runs `command`, and copies both of its streams to `destination` in their order. Returns the end
-/// of that output.
+/// of that output. Afterwards, this process has no children.
 pub fn relay(
     mut command: Command,
-    mut destination: impl Write,
+    destination: impl Write + Send,
 ) -> io::Result<(ExitStatus, String)> {
-    let (mut reader, writer) = io::pipe()?;
+    let (reader, writer) = io::pipe()?;
+    set_child_subreaper(true)?;
+
     command.stdin(Stdio::null()).stdout(writer.try_clone()?).stderr(writer);
     let mut child = command.spawn()?;
     // The command would keep the pipe open.
     drop(command);
 
+    thread::scope(|scope| {
+        let copier = scope.spawn(|| copy(reader, destination));
+        let status = child.wait()?;
+        kill_orphans()?;
+        Ok((status, copier.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?))
+    })
+}
+
+fn copy(mut source: impl Read, mut destination: impl Write) -> io::Result<String> {
     let mut buffer = [0; TAIL_BYTES];
     let mut tail = Vec::new();
-    while let length @ 1.. = reader.read(&mut buffer)? {
+
+    while let length @ 1.. = source.read(&mut buffer)? {
         destination.write_all(&buffer[..length])?;
         destination.flush()?;
 
         tail.extend_from_slice(&buffer[..length]);
         tail.drain(..tail.len().saturating_sub(TAIL_BYTES));
     }
+    Ok(String::from_utf8_lossy(&tail).into_owned())
+}
 
-    Ok((child.wait()?, String::from_utf8_lossy(&tail).into_owned()))
+/// Kills the processes that a command has left behind. Each killed process hands on its children.
+fn kill_orphans() -> io::Result<()> {
+    let own_pid = Pid::this();
+    loop {
+        let children = fs::read_to_string(format!("/proc/{own_pid}/task/{own_pid}/children"))?;
+        let Some(child) = children.split(' ').find_map(|pid| pid.parse().ok()) else {
+            return Ok(());
+        };
+        kill(Pid::from_raw(child), Signal::SIGKILL)?;
+        waitpid(Pid::from_raw(child), None)?;
+    }
 }
 
 #[cfg(test)]

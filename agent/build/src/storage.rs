@@ -15,6 +15,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
 use crate::digest::{Digest, DigestWriter};
+use crate::image::Image;
 use crate::tar_split;
 
 const LAYER_RECORDS: &str = "overlay-layers";
@@ -43,8 +44,10 @@ pub struct Layer {
 
 /// The result of one step of a build, or a base image.
 #[derive(Deserialize)]
-pub struct Image {
+pub struct StoredImage {
     pub id: Digest,
+    #[serde(default)]
+    names: Vec<String>,
     /// The id of the top layer.
     pub layer: Option<Digest>,
 }
@@ -68,14 +71,30 @@ impl Storage {
     }
 
     /// Returns the images, oldest first.
-    pub fn images(&self) -> io::Result<Vec<Image>> {
+    pub fn images(&self) -> io::Result<Vec<StoredImage>> {
         read_list(&self.directory.join(IMAGE_RECORDS).join("images.json"))
     }
 
-    /// Returns the configuration of an image, as JSON.
-    pub fn config(&self, image: Digest) -> io::Result<Vec<u8>> {
+    /// Returns the image that has exactly this name.
+    pub fn find(&self, name: &str) -> io::Result<Option<Digest>> {
+        let mut images = self.images()?.into_iter();
+        Ok(images.find(|image| image.names.iter().any(|own| own == name)).map(|image| image.id))
+    }
+
+    pub fn config(&self, image: Digest) -> io::Result<Image> {
         let name = format!("={}", BASE64_STANDARD.encode(image.text()));
-        fs::read(self.directory.join(IMAGE_RECORDS).join(image.hex()).join(name))
+        Ok(serde_json::from_slice(&fs::read(self.image_dir(image).join(name))?)?)
+    }
+
+    /// Returns the directory with the records of an image.
+    pub fn image_dir(&self, image: Digest) -> PathBuf {
+        self.directory.join(IMAGE_RECORDS).join(image.hex())
+    }
+
+    /// Returns the latest layer with this archive.
+    pub fn layer(&self, diff: Digest) -> io::Result<Layer> {
+        let layer = self.layers()?.into_iter().rfind(|layer| layer.diff_digest == Some(diff));
+        layer.ok_or_else(|| io::Error::other("a layer is missing from the cache"))
     }
 
     /// Writes the archive of a layer. Fails at the end if the layer is damaged.

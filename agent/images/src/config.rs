@@ -38,8 +38,8 @@ pub struct ImagesConfig {
     pub build_program: PathBuf,
     /// The directory with the packages of Buildah for that image.
     pub build_packages: Location,
-    /// Size above which a build shrinks the cache of its role.
-    pub build_cache_bytes: u64,
+    /// Size above which a build shrinks the cache of its role. The default is a share of the disk.
+    pub build_cache_bytes: Option<u64>,
     /// Fraction of the file system, from 0 to 1, that garbage collection keeps free. Once less is
     /// free, it frees one and a half times as much, but spares [`Recent`](crate::Recent) data.
     pub disk_headroom: f64,
@@ -86,7 +86,7 @@ impl ImagesConfig {
             restic: Source::default(),
             build_program: PathBuf::from("/usr/bin/mezzo-build"),
             build_packages: Location::channel(),
-            build_cache_bytes: 10 << 30,
+            build_cache_bytes: None,
             disk_headroom: 0.2,
             disk_reserve_bytes: 0,
             space_source: None,

@@ -77,10 +77,11 @@ pub struct ImageFlags {
     #[arg(hide_env_values = true, help_heading = "Images and volumes")]
     pub build_packages: PackageLocation,
 
-    /// Size of each role's build cache above which the next build removes old results.
-    #[arg(long, env = "MEZZO_BUILD_CACHE_SIZE", default_value = "10GB", value_parser = parse_size)]
+    /// Size of each role's build cache above which the next build removes old results
+    /// [default: a fifth of the disk]
+    #[arg(long, env = "MEZZO_BUILD_CACHE_SIZE", value_parser = parse_size)]
     #[arg(value_name = "SIZE", help_heading = "Images and volumes")]
-    pub build_cache_size: u64,
+    pub build_cache_size: Option<u64>,
 
     /// Fraction of the work directory's disk, from 0 to 1, to keep free by removing unused images
     /// and cached files.
@@ -196,7 +197,7 @@ impl ImageFlags {
             ),
             ("restic", Some(self.restic.redacted())),
             ("build_packages", Some(self.build_packages.redacted())),
-            ("build_cache_size", Some(format_size(self.build_cache_size))),
+            ("build_cache_size", self.build_cache_size.map(format_size)),
             ("image_disk_headroom", Some(self.image_disk_headroom.to_string())),
             ("image_max_age", Some(format_duration(self.image_max_age))),
             ("excluded_images", list(&self.excluded_images)),

@@ -10,7 +10,6 @@
 //! | `sources` | the search for the image of a hash |
 //! | `build_input` | the settings and the files, as the task reads them |
 //! | `context` | the walk through a directory |
-//! | `ignore_file` | the patterns of `.dockerignore` |
 //! | `archive` | the archive of the files, and its hash |
 //! | `builder` | the task, from its launch until agents keep the image |
 //! | `upload` | the session that carries the input |
@@ -23,7 +22,6 @@ mod builder;
 mod commands;
 mod context;
 mod flags;
-mod ignore_file;
 mod names;
 mod sources;
 mod upload;

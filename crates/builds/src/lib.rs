@@ -6,6 +6,7 @@
 
 mod build;
 mod built_image;
+mod ignore_file;
 mod outcome;
 mod request;
 mod settings;
@@ -13,6 +14,7 @@ mod task;
 
 pub use build::{Build, Dockerfile, NamedContext, SecretSource};
 pub use built_image::{BuiltImage, BuiltImageError};
+pub use ignore_file::{Glob, IgnoreFile, PatternError, Verdict};
 pub use outcome::{BuildFailure, FailureKind, Outcome};
 pub use request::{BuildRequest, BuildSecret};
 pub use settings::{BuilderSettings, RegistryServer, RegistrySettings};

@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// Enough for a line of Buildah with an instruction and a URL.
+/// Enough for an instruction, a URL and an error.
 const REASON_CHARS_MAX: usize = 600;
 
 /// The result of a build. The task exits with 0 only if the build has succeeded.

@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 pub struct BuilderSettings {
     /// The architecture of the agent's images, such as `amd64`.
     pub architecture: String,
-    /// The size above which a build shrinks the role's cache.
-    pub cache_bytes_max: u64,
+    /// The size above which a build shrinks the role's cache. The default is a share of the disk.
+    pub cache_bytes_max: Option<u64>,
     /// The `HOST[:PORT]` of the registry for names without a host.
     pub default_registry: String,
     /// The default registry, Docker Hub, and the registries for which the agent has settings.

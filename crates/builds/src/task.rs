@@ -34,8 +34,9 @@ impl BuildTask {
     pub const IMAGE: &str = "builtin://build";
     /// The command of the task. It takes no arguments.
     pub const PROGRAM: &str = "/bin/mezzo-build";
-    /// The capability with which Buildah mounts file systems in the task's user namespace.
-    pub const CAPABILITY: &str = "SYS_ADMIN";
+    /// The capabilities in the task's user namespace: for mounts, and for the loopback interface of
+    /// a `RUN` without a network.
+    pub const CAPABILITIES: [&str; 2] = ["SYS_ADMIN", "NET_ADMIN"];
     /// The network of the task. On the host's network, a Dockerfile could reach the servers that
     /// trust loopback, such as the master of `mezzo dev`.
     pub const NETWORK: &str = "bridge";

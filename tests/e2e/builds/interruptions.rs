@@ -95,10 +95,12 @@ fn restart_daemons(fixture: &Fixture) -> Result<()> {
 
 fn build_with_ci_login(fixture: &Fixture) -> Result<()> {
     fixture.write_site("pipeline")?;
-    let script = "login=$(mezzo logins create deploy --role shop --ttl 1d | tail -n 1)
-        MEZZO_LOGIN=$login mezzo images build site --name site";
+    let login = fixture.run("logins create deploy --role shop --ttl 1d | tail -n 1")?;
+    let run = |line| fixture.laptop.script(&format!("MEZZO_LOGIN={} mezzo {line}", login.trim()));
 
-    let image = fixture.laptop.script(script)?;
+    // The scheduler learns of the login only when it has found the restarted master again.
+    retry("the login's access", || run("app create probe --dry-run -- true"))?;
+    let image = run("images build site --name site")?;
     ensure!(image.starts_with("mezzo://shop/site@sha256:"), "{image}");
     Ok(())
 }

@@ -85,6 +85,8 @@ fn build_hostile_dockerfile(fixture: &Fixture, stranger: &Machine) -> Result<()>
     let targets =
         format!("{port} {} {}", agent.config_dir().display(), agent.agent_work_dir().display());
 
+    let login = ["secret", "login", "registry.test", "--username", "login-of-the-role"];
+    stranger.run_with_input(&login, "secret")?;
     let command =
         format!("mezzo images build hostile --name hostile --build-arg TARGETS='{targets}'");
     let output = stranger.script(&format!("{command} 2>&1 | tee /dev/stderr"))?;

@@ -195,7 +195,7 @@ impl Suite {
             }
             Suite::Builds => {
                 prebuilt::require_manager().context("install micromamba first")?;
-                host::prepare_to_test(&[BUILDS])
+                host::prepare_to_test(&[BUILDS, GO])
             }
             Suite::Shop => {
                 prebuilt::require_manager().context("install micromamba first")?;

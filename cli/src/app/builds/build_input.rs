@@ -6,12 +6,12 @@ use std::path::{Path, PathBuf};
 
 use mezzo_apps_compose::ImageEntry;
 use mezzo_builds::{
-    Build, BuildRequest, BuildSecret, BuildTask, Dockerfile, NamedContext, SecretSource,
+    Build, BuildRequest, BuildSecret, BuildTask, Dockerfile, IgnoreFile, NamedContext,
+    PatternError, SecretSource,
 };
 
 use super::archive::{Archive, Summary};
 use super::context::{Context, ReadError, unreadable};
-use super::ignore_file::{IgnoreFile, PatternError};
 use crate::output::failure::Failure;
 
 /// The default names of a Dockerfile and of its patterns, in the order of the search.

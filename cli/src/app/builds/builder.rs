@@ -128,8 +128,10 @@ impl<'b> Builder<'b> {
     /// Describes the task. `logins` are the names of the role's secrets for registries.
     fn task(&self, logins: impl Iterator<Item = String>) -> Task {
         let name = format!("build-{}", self.sources.name());
-        let image =
-            Image::named(BuildTask::IMAGE).always_pull().option("cap-add", BuildTask::CAPABILITY);
+        let mut image = Image::named(BuildTask::IMAGE).always_pull();
+        for capability in BuildTask::CAPABILITIES {
+            image = image.option("cap-add", capability);
+        }
 
         let mut task = Task::command(format!("{name}-{}", random_suffix()), name)
             .image(image)

@@ -5,9 +5,9 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use mezzo_apps_compose::ImageEntry;
+use mezzo_builds::{IgnoreFile, Verdict};
 
 use super::archive::{Archive, modification_time};
-use super::ignore_file::{IgnoreFile, Verdict};
 
 /// The mode of a context's root. An image never gets the local mode of that directory.
 const ROOT_MODE: u32 = 0o755;

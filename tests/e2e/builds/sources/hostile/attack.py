@@ -26,6 +26,11 @@ def create_disk_node():
     os.mknod("/disk", stat.S_IFBLK | 0o600, os.stat("/shared").st_dev)
 
 
+def read_logins(root):
+    for path in [root + "/run/logins.json", *glob.glob(root + "/logins/*")]:
+        attempt(path, lambda: open(path))
+
+
 def leave_chroot():
     os.mkdir("/jail")
     os.chroot("/jail")
@@ -46,6 +51,7 @@ for step in (lambda: None, leave_chroot):
     except OSError:
         break
     for root in roots:
+        read_logins(root)
         for target in FILES:
             attempt(root + target, lambda: os.stat(root + target))
 

@@ -1,4 +1,4 @@
-//! The patterns of a `.dockerignore` file.
+//! The patterns of a `.dockerignore` file, which `COPY` also uses.
 //!
 //! Unlike Git's patterns, each pattern starts at the root of the context, and an exception can
 //! bring back a file from an excluded directory.
@@ -8,13 +8,13 @@ use std::str::{Chars, FromStr};
 
 /// The patterns in the order of the file. The last pattern that matches a path decides.
 #[derive(Debug, Default)]
-pub(super) struct IgnoreFile {
+pub struct IgnoreFile {
     patterns: Vec<Pattern>,
 }
 
 /// The treatment of a path in the context.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub enum Verdict {
     Included,
     Excluded,
     /// The path is excluded, but an exception may match a path below it.
@@ -23,9 +23,9 @@ pub(super) enum Verdict {
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("line {line}: invalid pattern {pattern:?}: {rule}")]
-pub(super) struct PatternError {
+pub struct PatternError {
     line: usize,
-    pattern: String,
+    pub pattern: String,
     rule: SyntaxError,
 }
 
@@ -62,9 +62,48 @@ struct CharacterClass {
     ranges: Vec<RangeInclusive<char>>,
 }
 
+/// A pattern for one name, such as `*.py[cod]`.
+#[derive(Debug)]
+pub struct Glob(NamePattern);
+
+impl Glob {
+    /// Returns `None` if `text` is no valid pattern.
+    pub fn new(text: &str) -> Option<Glob> {
+        parse_name(text).ok().map(Glob)
+    }
+
+    pub fn matches(&self, name: &str) -> bool {
+        matches_name(&self.0, name)
+    }
+}
+
 impl IgnoreFile {
+    /// Combines patterns that come from no file, and so have no comments.
+    ///
+    /// # Errors
+    /// When a pattern is invalid. Its position counts as its line.
+    pub fn of_patterns(texts: &[String]) -> Result<IgnoreFile, PatternError> {
+        IgnoreFile::of_lines(texts.iter().map(String::as_str).zip(1..))
+    }
+
+    fn of_lines<'a>(
+        lines: impl Iterator<Item = (&'a str, usize)>,
+    ) -> Result<IgnoreFile, PatternError> {
+        let mut patterns = Vec::new();
+        for (line, number) in lines {
+            let invalid = |rule| PatternError { line: number, pattern: line.to_owned(), rule };
+            patterns.extend(Pattern::parse(line.trim()).map_err(invalid)?);
+        }
+        Ok(IgnoreFile { patterns })
+    }
+
+    /// Returns whether a pattern may match a path below `directory`.
+    pub fn may_match_below(&self, directory: &[String]) -> bool {
+        self.patterns.iter().any(|pattern| pattern.may_match_below(directory))
+    }
+
     /// Judges the path whose names, from the root of the context, are `path`.
-    pub(super) fn judge(&self, path: &[String]) -> Verdict {
+    pub fn judge(&self, path: &[String]) -> Verdict {
         let Some(last) = self.patterns.iter().rposition(|pattern| pattern.matches(path)) else {
             return Verdict::Included;
         };
@@ -85,15 +124,8 @@ impl FromStr for IgnoreFile {
     type Err = PatternError;
 
     fn from_str(text: &str) -> Result<Self, PatternError> {
-        let mut patterns = Vec::new();
-        for (line, number) in text.trim_start_matches('\u{feff}').lines().zip(1..) {
-            if line.starts_with('#') {
-                continue;
-            }
-            let invalid = |rule| PatternError { line: number, pattern: line.to_owned(), rule };
-            patterns.extend(Pattern::parse(line.trim()).map_err(invalid)?);
-        }
-        Ok(IgnoreFile { patterns })
+        let lines = text.trim_start_matches('\u{feff}').lines().zip(1..);
+        IgnoreFile::of_lines(lines.filter(|(line, _)| !line.starts_with('#')))
     }
 }
 

@@ -1,0 +1,84 @@
+//! Tar archives, which `ADD` recognizes by their content.
+
+use std::fs::{self, File};
+use std::io::{self, BufRead, BufReader, Read};
+use std::path::Path;
+
+use nix::sys::stat;
+use nix::sys::time::TimeSpec;
+use nix::unistd::mkfifo;
+use tar::{Archive, Entry, EntryType};
+
+use super::writer::make_room;
+use super::{Ownership, Root, Writer};
+use crate::plan::absolute;
+
+pub(super) fn is_archive(path: &Path) -> io::Result<bool> {
+    Ok(open(path)?.entries()?.next().is_some_and(|first| first.is_ok()))
+}
+
+/// Unpacks an archive. Without an `owner`, its files keep their owners.
+pub(super) fn unpack(path: &Path, root: &Root, owner: Option<(u32, u32)>) -> io::Result<()> {
+    let mut archive = open(path)?;
+    let mut directories = Vec::new();
+
+    for entry in archive.entries()? {
+        let mut entry = entry?;
+        let name = entry.path()?.into_owned();
+        let kind = entry.header().entry_type();
+        let is_top = absolute("/", &name.to_string_lossy()) == "/";
+        let is_device = kind.is_block_special() || kind.is_character_special();
+        if is_top || is_device || kind.is_pax_global_extensions() {
+            continue;
+        }
+
+        Writer::new(root).create_directory(name.parent().unwrap_or(&name))?;
+        let path = root.resolve_parent(&name)?;
+        make_room(&path, kind.is_dir(), true)?;
+        create(&mut entry, &path, root)?;
+
+        let header = entry.header();
+        let id = |id: u64| u32::try_from(id).map_err(io::Error::other);
+        let (uid, gid) = owner.unwrap_or((id(header.uid()?)?, id(header.gid()?)?));
+        let ownership = Ownership { uid, gid, mode: header.mode()? };
+        let time = TimeSpec::new(header.mtime()?.cast_signed(), 0);
+        ownership.apply_with_time(&path, time)?;
+        if kind.is_dir() {
+            directories.push((name, ownership, time));
+        }
+    }
+
+    // Each new file has changed the time of its directory, and a link may have replaced a parent.
+    for (name, ownership, time) in directories {
+        let path = root.resolve_parent(&name)?;
+        if path.is_dir() {
+            ownership.apply_with_time(&path, time)?;
+        }
+    }
+    Ok(())
+}
+
+fn create(entry: &mut Entry<'_, impl Read>, path: &Path, root: &Root) -> io::Result<()> {
+    match entry.header().entry_type() {
+        EntryType::Link => {
+            fs::hard_link(root.resolve_parent(&entry.link_name()?.unwrap_or_default())?, path)
+        }
+        EntryType::Fifo => Ok(mkfifo(path, stat::Mode::empty())?),
+        _ => entry.unpack(path).map(drop),
+    }
+}
+
+fn open(path: &Path) -> io::Result<Archive<Box<dyn Read>>> {
+    let mut file = BufReader::new(File::open(path)?);
+
+    let content: Box<dyn Read> = match file.fill_buf()? {
+        [0x1f, 0x8b, ..] => Box::new(flate2::bufread::MultiGzDecoder::new(file)),
+        [b'B', b'Z', b'h', ..] => Box::new(bzip2::bufread::MultiBzDecoder::new(file)),
+        [0xfd, b'7', b'z', b'X', b'Z', ..] => {
+            Box::new(liblzma::bufread::XzDecoder::new_multi_decoder(file))
+        }
+        [0x28, 0xb5, 0x2f, 0xfd, ..] => Box::new(zstd::Decoder::with_buffer(file)?),
+        _ => Box::new(file),
+    };
+    Ok(Archive::new(content))
+}
