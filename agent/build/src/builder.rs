@@ -62,18 +62,22 @@ impl<'a> Builder<'a> {
 
     /// Returns the image with the files after the last step, unless there are no files.
     pub fn build(mut self, steps: &[Step]) -> Result<Option<Digest>, BuildFailure> {
-        let outcome = steps.iter().zip(1..).try_for_each(|(step, number)| {
-            println!("STEP {number}/{}: {}", steps.len(), step.text);
-            let result = self.carry_out(step).map_err(|failure| name_step(step, failure))?;
-            self.results.push(result);
-            Ok(())
-        });
+        let outcome = self.carry_out_all(steps);
 
         if self.has_containers {
             // The next build removes the files that remain.
             let _ = self.buildah.call("rm", ["--all"]);
         }
         outcome.map(|()| self.results.pop().flatten())
+    }
+
+    fn carry_out_all(&mut self, steps: &[Step]) -> Result<(), BuildFailure> {
+        for (step, number) in steps.iter().zip(1..) {
+            println!("STEP {number}/{}: {}", steps.len(), step.text);
+            let result = self.carry_out(step).map_err(|failure| name_step(step, failure))?;
+            self.results.push(result);
+        }
+        Ok(())
     }
 
     fn carry_out(&mut self, step: &Step) -> Result<Option<Digest>, BuildFailure> {

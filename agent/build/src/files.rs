@@ -1,4 +1,4 @@
-//! Copies files as BuildKit does. Buildah's own `COPY` differs in excludes, links, owners and modes.
+//! Copies files as BuildKit does. Buildah's own `COPY` differs in many details.
 //!
 //! | Module | Contents |
 //! |---|---|

@@ -213,8 +213,8 @@ fn libraries_of(program: &Path, own: Option<&Path>) -> io::Result<Vec<(PathBuf, 
     Ok(place_libraries(&listing))
 }
 
-/// Puts each library of ldd's `listing` beside the C library. The image has no `ld.so.cache`, so its
-/// loader would not search a directory such as `/usr/local/lib`.
+/// Puts each library of ldd's `listing` beside the C library. The image has no `ld.so.cache`, so
+/// its loader would not search a directory such as `/usr/local/lib`.
 fn place_libraries(listing: &str) -> Vec<(PathBuf, PathBuf)> {
     // A line is `NAME => PATH (ADDRESS)`, or the loader's `PATH (ADDRESS)`. A path may have spaces.
     let entries = listing.lines().filter_map(|line| {

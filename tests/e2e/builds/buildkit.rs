@@ -1,9 +1,9 @@
 //! Builds small Dockerfiles with Mezzo and with the real BuildKit, and compares the images.
 //!
-//! A line `=== NAME FLAGS` begins each case in `cases`. The flags are those of `mezzo images build`,
-//! and the words of [`Expectation`]. `context.sh` creates the files. In a case, `{SERVER}` is a URL
-//! of the context, and `{CR}` and `{BOM}` are these characters. `MEZZO_CASE=TEXT` selects the cases
-//! whose names contain that text.
+//! A line `=== NAME FLAGS` begins each case in `cases`. The flags are those of
+//! `mezzo images build`, or a word of [`Expectation`]. `context.sh` creates the files. In a case,
+//! `{SERVER}` is a URL of the context, and `{CR}` and `{BOM}` are these characters.
+//! `MEZZO_CASE=TEXT` selects the cases whose names contain that text.
 
 mod contents;
 mod daemon;

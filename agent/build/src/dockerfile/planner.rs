@@ -78,7 +78,7 @@ impl<'a> Definition<'a> {
         let mut definitions = Vec::new();
 
         for stage in instructions.chunk_by(|_, next| next.keyword != "FROM") {
-            let (from, instructions) = (&stage[0], &stage[1..]);
+            let [from, instructions @ ..] = stage else { continue };
             if from.keyword != "FROM" {
                 let reason = format!("line {}: write a FROM before this instruction", from.line);
                 return Err(FailureKind::Dockerfile.because(reason));
@@ -219,8 +219,13 @@ impl Planner<'_> {
                 Ok(Some(Action::Copy(copy)))
             }
             "ARG" => {
-                let (requested, globals) = (&self.request.arguments, &self.globals.values);
-                declare_arguments(instruction, &mut stage.variables, requested, globals)?;
+                let requested = &self.request.arguments;
+                declare_arguments(
+                    instruction,
+                    &mut stage.variables,
+                    requested,
+                    &self.globals.values,
+                )?;
                 Ok(None)
             }
             "RUN" => Ok(Some(Action::Run(run::evaluate(instruction, stage, self)?))),

@@ -77,7 +77,8 @@ impl<'a> Writer<'a> {
         let mut copies = HashMap::new();
         let mut directories = Vec::new();
         for entry in source.entries.iter().skip(usize::from(source.is_directory())) {
-            let (from, to) = (entry.path_in(&source.path), entry.path_in(&top));
+            let from = entry.path_in(&source.path);
+            let to = entry.path_in(&top);
             let is_new = make_room(&to, entry.metadata.is_dir(), self.replaces)?;
 
             if !entry.metadata.is_dir() {
@@ -106,7 +107,7 @@ impl<'a> Writer<'a> {
         Ownership { uid, gid, mode }.apply_with_time(to, time)?;
 
         for (name, value) in extended_attributes(from)? {
-            // Like BuildKit, skip an attribute that is not allowed here, such as a label of SELinux.
+            // Like BuildKit, skip a forbidden attribute, such as a label of SELinux.
             let _ = lsetxattr(to, name, &value, XattrFlags::empty());
         }
         Ok(())

@@ -129,7 +129,8 @@ fn second_app(harms: &Harms, new: &App, mount: &ProjectMount) -> Vec<Harm> {
     };
 
     let harm = |writer: &App| {
-        let (volume, name) = (&mount.name, harms.name_of(writer));
+        let volume = &mount.name;
+        let name = harms.name_of(writer);
         let message = format!("{} writes to the volume {volume} beside {name}", new.id);
         Harm::new(HarmKind::SecondWriter, &new.id, message)
             .remedy("to avoid that, mount the volume read-only, or remove the other app")
