@@ -1,7 +1,8 @@
 //! Runs Buildah, which pulls and stores images, and runs commands in them.
 
 use std::ffi::OsStr;
-use std::os::unix::fs::symlink;
+use std::fs::Permissions;
+use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::{fs, io};
@@ -30,16 +31,20 @@ const FILES: [(&str, &str); 3] = [
     ("/etc/containers/policy.json", r#"{"default": [{"type": "insecureAcceptAnything"}]}"#),
 ];
 
+/// A container's list of the directories above its mount points. `commit` would leave them out of
+/// the layer even if files below them have changed, and they would then belong to root.
+const OMITTED_PARENTS: &str = "userdata/commit-pulled-up";
+
 /// Buildah with the storage of a cache.
 pub struct Buildah {
-    storage_dir: PathBuf,
+    storage: Storage,
     temporary_dir: PathBuf,
 }
 
 impl Buildah {
     /// Enters a mount namespace, and writes the files that Buildah needs. The process must have
     /// only one thread.
-    pub fn prepare(settings: &BuilderSettings, storage: &Storage) -> io::Result<Buildah> {
+    pub fn prepare(settings: &BuilderSettings, storage: Storage) -> io::Result<Buildah> {
         // The task's own mount namespace belongs to the machine's root, and allows no mounts.
         unshare(CloneFlags::CLONE_NEWNS)?;
         mount(
@@ -58,7 +63,7 @@ impl Buildah {
         symlink(BuilderSettings::BUILDAH, NETAVARK)?;
 
         registries::write_settings(settings, Path::new(CONFIG_DIR))?;
-        Ok(Buildah { storage_dir: storage.directory().to_owned(), temporary_dir: RUN_DIR.into() })
+        Ok(Buildah { storage, temporary_dir: RUN_DIR.into() })
     }
 
     /// Moves Buildah's temporary files, such as downloads, from memory to `directory`.
@@ -68,10 +73,13 @@ impl Buildah {
 
     pub fn command(&self, subcommand: &str) -> Command {
         let mut command = Command::new(BuilderSettings::BUILDAH);
-        command.env_clear().env("HOME", RUN_DIR).env("TMPDIR", &self.temporary_dir);
+        // For `run`, Buildah writes all variables into a temporary file, also those with secrets.
+        let temporary_dir =
+            if subcommand == "run" { Path::new(RUN_DIR) } else { &self.temporary_dir };
+        command.env_clear().env("HOME", RUN_DIR).env("TMPDIR", temporary_dir);
         // The task is the boundary of the build, and cannot create cgroups for a runtime.
         command.env("BUILDAH_ISOLATION", "chroot");
-        command.arg("--root").arg(&self.storage_dir);
+        command.arg("--root").arg(self.storage.directory());
         // Builds share images and layers, but each build has its containers to itself.
         command.args(["--runroot=/run/storage", "--transient-store", "--storage-driver=overlay"]);
         command.arg(subcommand).stdin(Stdio::null());
@@ -109,11 +117,19 @@ impl Buildah {
     }
 
     pub fn mount(&self, container: &str) -> Result<Root, BuildFailure> {
-        Ok(Root::new(self.call("mount", [container])?.into()))
+        let directory = PathBuf::from(self.call("mount", [container])?);
+        // Buildah's root directory has the mode 0555, which a command could copy.
+        fs::set_permissions(&directory, Permissions::from_mode(0o755))
+            .map_err(io_failure("mount a container"))?;
+        Ok(Root::new(directory))
     }
 
     /// Turns a container into an image with this `name`, and returns its id.
     pub fn commit(&self, container: &str, name: &str) -> Result<Digest, BuildFailure> {
+        for entry in fs::read_dir(self.storage.containers_dir()).into_iter().flatten().flatten() {
+            // Only a container with a `run` has this file.
+            let _ = fs::remove_file(entry.path().join(OMITTED_PARENTS));
+        }
         self.call_for_image("commit", &["--quiet", "--rm", container, name])
     }
 }

@@ -99,7 +99,7 @@ fn run(sandbox: &Path, settings: &[u8]) -> Result<(), BuildFailure> {
     let share = Cache::default_bytes_max(directory).map_err(io_failure("open the cache"))?;
     let cache = Cache::new(directory, settings.cache_bytes_max.unwrap_or(share), boot_id);
     let mut buildah =
-        Buildah::prepare(&settings, &cache.storage()).map_err(io_failure("prepare Buildah"))?;
+        Buildah::prepare(&settings, cache.storage()).map_err(io_failure("prepare Buildah"))?;
     let _lock = cache.lock(&buildah).map_err(io_failure("open the cache"))?;
     let workspace = cache.workspace().map_err(io_failure("open the cache"))?;
 

@@ -186,10 +186,11 @@ fn fill(parent: &Path, files: Option<&Selection>) -> io::Result<PathBuf> {
     let root = Root::new(parent.to_owned());
     let writer = Writer::new(&root);
 
-    match files {
-        Some(files) => writer.copy(files, NAME).and_then(|()| root.resolve(NAME)),
-        None => writer.create_directory(NAME),
-    }
+    let Some(files) = files else { return writer.create_directory(NAME) };
+    writer.copy(files, NAME)?;
+    let copy = root.resolve(NAME)?;
+    files.ownership().apply(&copy)?;
+    Ok(copy)
 }
 
 fn bind(source: &Path, target: &Path) -> io::Result<()> {

@@ -14,8 +14,11 @@ use nix::unistd::Pid;
 use super::fixture::{Fixture, name_of, write_context};
 
 /// The builder also prints the instruction, which therefore must not contain [`PROGRESS`].
-const DOCKERFILE: &str = "FROM busybox\nRUN echo reached $((6 * 7)) && sleep 1000; true\n";
+const DOCKERFILE: &str = "FROM busybox
+RUN --mount=type=secret,id=token,env=TOKEN echo reached $((6 * 7)) && sleep 1000; true
+";
 const PROGRESS: &str = "reached 42";
+const SECRET: &str = "correct-horse-battery";
 
 const LINE_TIMEOUT_S: u64 = 120;
 
@@ -32,7 +35,10 @@ impl RunningBuild {
         let context = fixture.laptop.directory().join("endless").display().to_string();
         let host = name_of(agent);
         let arguments = ["images", "build", &context, "--name", "endless", "--agent", &host];
-        let mut client = fixture.laptop.spawn(&arguments)?;
+        let token = fixture.laptop.directory().join("token");
+        std::fs::write(&token, SECRET)?;
+        let secret = format!("--secret=id=token,src={}", token.display());
+        let mut client = fixture.laptop.spawn(&[&arguments[..], &[&secret]].concat())?;
 
         let pipe = BufReader::new(client.stderr.take().context("stderr is not piped")?);
         let (sender, stderr) = mpsc::channel();
@@ -44,6 +50,11 @@ impl RunningBuild {
         });
         let build = Self { client, stderr };
         build.wait_for(PROGRESS)?;
+
+        // Any fault would leave such a file behind.
+        let search = format!("grep -rls --devices=skip {SECRET} . || :");
+        let files = fixture.agents[agent].script(&search)?;
+        ensure!(files.is_empty(), "these files have the secret: {files}");
         Ok(build)
     }
 

@@ -393,7 +393,7 @@ mod tests {
             ("COPY --from=0 a b", "move that stage above"),
             ("RUN cat <<END\ntext", "line 2: a closing line END is missing"),
             ("ENV A=\"b", "line 2: a closing \" is missing"),
-            ("ENV A=${B:?set it}", "line 2: write this instruction as pairs"),
+            (r#"ENV A="${B:?set it}""#, "line 2: B: set it"),
             (&doubling, "line 23: the limit is 1048576 bytes"),
             (&nesting, "line 2: the limit is 32 nested"),
         ] {

@@ -7,6 +7,7 @@ use std::path::Path;
 use nix::sys::stat;
 use nix::sys::time::TimeSpec;
 use nix::unistd::mkfifo;
+use rustix::fs::{XattrFlags, lsetxattr};
 use tar::{Archive, Entry, EntryType};
 
 use super::writer::make_room;
@@ -38,11 +39,13 @@ pub(super) fn unpack(path: &Path, root: &Root, owner: Option<(u32, u32)>) -> io:
         create(&mut entry, &path, root)?;
 
         let header = entry.header();
-        let id = |id: u64| u32::try_from(id).map_err(io::Error::other);
-        let (uid, gid) = owner.unwrap_or((id(header.uid()?)?, id(header.gid()?)?));
+        // npm leaves the ids blank.
+        let id = |field: io::Result<u64>| field.unwrap_or(0).min(i32::MAX as u64) as u32;
+        let (uid, gid) = owner.unwrap_or((id(header.uid()), id(header.gid())));
         let ownership = Ownership { uid, gid, mode: header.mode()? };
         let time = TimeSpec::new(header.mtime()?.cast_signed(), 0);
         ownership.apply_with_time(&path, time)?;
+        set_attributes(&mut entry, &path)?;
         if kind.is_dir() {
             directories.push((name, ownership, time));
         }
@@ -66,6 +69,16 @@ fn create(entry: &mut Entry<'_, impl Read>, path: &Path, root: &Root) -> io::Res
         EntryType::Fifo => Ok(mkfifo(path, stat::Mode::empty())?),
         _ => entry.unpack(path).map(drop),
     }
+}
+
+/// Sets the extended attributes of an entry, such as its capabilities, as far as they are allowed.
+fn set_attributes(entry: &mut Entry<'_, impl Read>, path: &Path) -> io::Result<()> {
+    for extension in entry.pax_extensions()?.into_iter().flatten().flatten() {
+        if let Some(name) = extension.key_bytes().strip_prefix(b"SCHILY.xattr.") {
+            let _ = lsetxattr(path, name, extension.value_bytes(), XattrFlags::empty());
+        }
+    }
+    Ok(())
 }
 
 fn open(path: &Path) -> io::Result<Archive<Box<dyn Read>>> {

@@ -1,7 +1,7 @@
 //! The owner and the mode of a file.
 
 use std::fs::{self, Permissions};
-use std::io;
+use std::io::{self, ErrorKind};
 use std::os::unix::fs::{PermissionsExt, lchown};
 use std::path::Path;
 
@@ -21,7 +21,13 @@ impl Ownership {
     /// Changes a file, or a link itself.
     pub fn apply(self, path: &Path) -> io::Result<()> {
         // A change of the owner clears the bits for setuid and setgid, so it comes first.
-        lchown(path, Some(self.uid), Some(self.gid))?;
+        let Ownership { uid, gid, .. } = self;
+        lchown(path, Some(uid), Some(gid)).map_err(|error| match error.kind() {
+            ErrorKind::InvalidInput => io::Error::other(format!(
+                "the owner {uid}:{gid} is not supported; choose ids up to 65535 with --chown"
+            )),
+            _ => error,
+        })?;
         if path.is_symlink() {
             return Ok(());
         }

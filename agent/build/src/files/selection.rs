@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use mezzo_builds::{Glob, IgnoreFile, Verdict};
 use rustix::fs::{lgetxattr, llistxattr};
 
-use super::Root;
+use super::{Ownership, Root};
 use crate::plan::absolute;
 
 const WILDCARDS: [char; 3] = ['*', '?', '['];
@@ -142,6 +142,12 @@ impl Selection {
 
     pub fn is_directory(&self) -> bool {
         self.entries[0].metadata.is_dir()
+    }
+
+    /// Returns the owner and the mode of the file or the directory itself.
+    pub fn ownership(&self) -> Ownership {
+        let metadata = &self.entries[0].metadata;
+        Ownership { uid: metadata.uid(), gid: metadata.gid(), mode: metadata.mode() }
     }
 
     /// Writes all that a copy keeps, except for times, in a form that no other files have.

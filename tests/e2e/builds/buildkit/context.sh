@@ -44,3 +44,16 @@ cd ../context/archives
 cp files.tar.gz no-ending
 echo plain | gzip --no-name > text.gz
 echo 'no archive' > fake.tar.gz
+
+# npm leaves the owners blank. The attribute is the capability to bind low ports.
+python3 - > odd.tar <<'PYTHON'
+import sys, tarfile
+
+header = bytearray(tarfile.TarInfo("blank").tobuf())
+header[108:124] = bytes(16)
+header[148:156] = b" " * 8
+header[148:156] = b"%06o\0 " % sum(header)
+capable = tarfile.TarInfo("capable")
+capable.pax_headers = {"SCHILY.xattr.security.capability": "\1\0\0\2\0\4" + "\0" * 14}
+sys.stdout.buffer.write(header + capable.tobuf() + bytes(1024))
+PYTHON
