@@ -1,15 +1,12 @@
 //! The suite `client`: builds the client for Windows, runs it under Wine, and checks that it
 //! compiles for macOS.
-//!
-//! The standard library is compiled from conda-forge's sources, so the suite needs no rustup
-//! targets.
 
 use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::Result;
 
-use crate::{cargo, prebuilt};
+use crate::cargo;
 
 pub const WINDOWS: &str = "x86_64-pc-windows-gnu";
 pub const MACOS: &str = "aarch64-apple-darwin";
@@ -46,12 +43,11 @@ fn target_directory() -> Result<PathBuf> {
 }
 
 fn cross_command(subcommand: &str, target: &str) -> Result<Command> {
-    let directory = target_directory()?;
-    let mut command = cargo::command([subcommand, "--target", target, "--locked", "-Zbuild-std"]);
-    command.args(SELECTION).arg("--target-dir").arg(&directory);
-    command.env("RUSTC", prebuilt::rustc_with_sources(&directory)?).env("RUSTC_BOOTSTRAP", "1");
-    // rustc looks for the sources next to its shared library, and rustup's search path leads to the
-    // original.
-    command.env_remove("LD_LIBRARY_PATH");
+    let mut rustup = cargo::in_workspace("rustup");
+    rustup.args(["target", "add", target]);
+    cargo::run(rustup)?;
+
+    let mut command = cargo::command([subcommand, "--target", target, "--locked"]);
+    command.args(SELECTION).arg("--target-dir").arg(target_directory()?);
     Ok(command)
 }

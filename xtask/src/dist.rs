@@ -26,7 +26,7 @@ use self::programs::Programs;
 use crate::architecture::Architecture;
 use crate::digest::digest;
 use crate::packages::WINDOWS_PACKAGING;
-use crate::{apt, cargo, client, prebuilt};
+use crate::{apt, cargo, client};
 
 /// The version of all crates in the workspace.
 const VERSION: &str = env!("CARGO_PKG_VERSION");
@@ -79,7 +79,7 @@ enum Format {
     Deb,
     /// Archive with an installer, for other Linux distributions
     Tar,
-    /// Zip archive of the client for Windows (needs micromamba)
+    /// Zip archive of the client for Windows
     Windows,
 }
 
@@ -93,9 +93,6 @@ pub fn run(options: &Options) -> Result<()> {
 
     // The client comes first, so that a missing tool shows before the long build of the daemons.
     if wants(Format::Windows) {
-        prebuilt::require_manager().context(
-            "cannot build the client for Windows; install micromamba, or run `cargo xtask dist deb tar`",
-        )?;
         apt::install(WINDOWS_PACKAGING, &[])?;
         let program = client::build_windows(&options.profile)?;
         let name = format!("mezzo-{VERSION}-windows-x86_64");
