@@ -2,8 +2,8 @@
 
 use mezzo_tests_budgets::Counts;
 
-/// The name of [`run_counted`] for Valgrind.
-pub(super) const COUNTED_FUNCTION: &str = "*::meter::run_counted";
+/// The name of [`run_counted`] for Valgrind, with any type arguments.
+pub(super) const COUNTED_FUNCTION: &str = "*::meter::run_counted*";
 
 #[derive(Default)]
 pub(super) struct Meter {
