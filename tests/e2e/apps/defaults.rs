@@ -163,11 +163,12 @@ fn status_names_unkept_volumes_and_its_commands_keep_the_files() {
         written.status.success().then_some(())
     });
 
-    laptop.run("mezzo app update db --resize-in-place");
+    laptop.run("mezzo app update cache --resize-in-place");
+    for line in ["mezzo app update cache --cpus 0.2 --force", "mezzo app restart cache --force"] {
+        assert_failed(&laptop.try_run(line), "/cache loses the files in /data");
+    }
     for line in [
         "app update db -e A=1 --force",
-        "app update db --cpus 0.2 --force",
-        "app restart db --force",
         "app rebalance db",
         "drain 127.0.0.1",
         "mark-agent-gone 127.0.0.1",
@@ -184,7 +185,7 @@ fn status_names_unkept_volumes_and_its_commands_keep_the_files() {
     assert!(cache.starts_with("/cache loses") && db.contains("VOLUME /data"), "{findings:?}");
     let commands =
         |remedy: &str| Vec::from_iter(remedy.split('`').skip(1).step_by(2).map(String::from));
-    laptop.run(&commands(silence)[3]);
+    laptop.run(commands(silence).last().unwrap());
     laptop.run(&commands(repair)[..3].join("\n"));
 
     assert_eq!(laptop.findings(), []);

@@ -20,7 +20,9 @@ fn site_serves_http_until_all_routers_have_its_certificate() -> Result<()> {
     let pebble = Pebble::start(cluster.machine()?, 3600)?;
     let first = &cluster.first;
     create_app(first)?;
-    first.run(&words(&format!("app update web --route {HOST} --min-healthy-time 0 --wait")))?;
+    first.run(&words(&format!(
+        "app update web --route {HOST} --min-healthy-time 0 --wait --allow-downtime"
+    )))?;
 
     // The second attempt changes nothing, and must fail too.
     let switch = format!("{ADD_ROUTE} --route https://new.example.org --wait");

@@ -75,21 +75,20 @@ pub(crate) async fn drain(global: &Global, arguments: DrainArguments) -> Result<
         Schedulers::new(global, &master).confirm(&drain_action(&agent_id, true), false).await?;
         evacuation.run().await?;
     }
-    let forecast = async || impact_of_drain(global, &master, &agent_id, false, *mark_gone).await;
-    while global.consent.obtain(&forecast().await?.harms, false).await? {}
 
     // A drained agent still serves its images, so only --mark-gone must wait before the drain.
     let mut sole_images = SoleImages::find(global, &master, &id).await;
-    if *mark_gone {
-        if let Some(images) = sole_images.take()
-            && !force
-            && !global.consent.delete_data
-        {
-            let hint = "nothing was drained; remove the cause, or drain without --mark-gone";
-            images.wait().await.map_err(|failure| failure.hint(hint))?;
-        }
-        sole_copies::confirm_loss(global, &master, &agent_id, Departure::AfterDrain).await?;
+    if *mark_gone
+        && let Some(images) = sole_images.take()
+        && !force
+        && !global.consent.delete_data
+    {
+        let hint = "nothing was drained; remove the cause, or drain without --mark-gone";
+        images.wait().await.map_err(|failure| failure.hint(hint))?;
     }
+
+    let forecast = async || impact_of_drain(global, &master, &agent_id, false, *mark_gone).await;
+    while global.consent.obtain(&forecast().await?.harms, false).await? {}
 
     let drain = call::DrainAgent {
         agent_id,

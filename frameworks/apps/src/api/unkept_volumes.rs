@@ -201,7 +201,8 @@ fn is_audited(app: &App) -> bool {
 }
 
 fn subject(state: &State, app: &Arc<App>) -> Subject {
-    let mut instances = state.core.instances(&app.id);
-    let started = instances.find(|instance| instance.task.started_at.is_some());
+    let instances = state.core.instances(&app.id);
+    let started = instances.filter(|instance| instance.task.started_at.is_some());
+    let started = started.min_by_key(|instance| instance.is_suspect());
     Subject { app: Arc::clone(app), agent: started.map(|instance| instance.agent.id.clone()) }
 }

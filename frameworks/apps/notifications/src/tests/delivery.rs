@@ -130,7 +130,7 @@ fn target_outlives_its_author_but_gets_no_app_outside_the_group_of_its_role() {
 fn target_of_0_3_passes_to_its_role_unless_its_author_has_left() {
     for has_left in [false, true] {
         let mut world = World::new();
-        let record = br#"{"url": "", "on": "problems", "author": "bob"}"#;
+        let record = br#"{"url": "", "on": "failures", "author": "bob"}"#;
         world.store.insert("notify:target shop/chat".to_owned(), record.to_vec());
         world.authors.are_removed = has_left;
         world.fail_over();
