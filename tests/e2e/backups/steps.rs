@@ -21,7 +21,7 @@ const PASSWORD: &str = "password";
 /// Builds the image from the programs `$1` and `$2`, for a machine with the boot id `$3`.
 const IMAGE: &str = r#"mkdir -p bin dev proc/sys/kernel/random sandbox volumes/data
     cp "$1" "$2" bin/
-    ldd "$1" | grep -o '/[^ ]*' | xargs cp --dereference --parents --target-directory=.
+    ldd "$1" | grep -o '/[^ ]*' | xargs cp --dereference --parents --target-directory=. /etc/ld.so.cache
     touch dev/null
     echo "$3" >proc/sys/kernel/random/boot_id"#;
 
