@@ -11,7 +11,7 @@ use mezzo_builds::{BuildFailure, BuilderSettings, FailureKind};
 use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, unshare};
 
-use crate::cache::ImageRemover;
+use crate::cache::{ImageRemover, remove_tree};
 use crate::diagnosis::{diagnose, io_failure};
 use crate::digest::Digest;
 use crate::files::Root;
@@ -31,7 +31,7 @@ const FILES: [(&str, &str); 3] = [
     ("/etc/containers/policy.json", r#"{"default": [{"type": "insecureAcceptAnything"}]}"#),
 ];
 
-/// A container's list of the directories above its mount points. `commit` would leave them out of
+/// A container's lists of the directories above its mount points. `commit` would leave them out of
 /// the layer even if files below them have changed, and they would then belong to root.
 const OMITTED_PARENTS: &str = "userdata/commit-pulled-up";
 
@@ -127,8 +127,8 @@ impl Buildah {
     /// Turns a container into an image with this `name`, and returns its id.
     pub fn commit(&self, container: &str, name: &str) -> Result<Digest, BuildFailure> {
         for entry in fs::read_dir(self.storage.containers_dir()).into_iter().flatten().flatten() {
-            // Only a container with a `run` has this file.
-            let _ = fs::remove_file(entry.path().join(OMITTED_PARENTS));
+            remove_tree(&entry.path().join(OMITTED_PARENTS))
+                .map_err(io_failure("commit a step"))?;
         }
         self.call_for_image("commit", &["--quiet", "--rm", container, name])
     }

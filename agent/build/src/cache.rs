@@ -233,7 +233,8 @@ fn tree_bytes(directory: PathBuf) -> u64 {
     bytes
 }
 
-fn remove_tree(path: &Path) -> io::Result<()> {
+/// Removes a directory with its files, if it exists.
+pub fn remove_tree(path: &Path) -> io::Result<()> {
     ignore_missing(fs::remove_dir_all(path))
 }
 

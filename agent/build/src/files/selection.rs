@@ -3,6 +3,7 @@
 use std::ffi::{OsStr, OsString};
 use std::fs::{self, File, Metadata};
 use std::io::{self, ErrorKind, Write};
+use std::mem::MaybeUninit;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -18,6 +19,8 @@ const WILDCARDS: [char; 3] = ['*', '?', '['];
 const PIVOT: &str = "/./";
 /// The prefix of the extended attributes that belong to Buildah's storage.
 const OVERLAY_ATTRIBUTES: &[u8] = b"user.overlay.";
+/// The limit of Linux for an extended attribute, and for the names of a file's attributes.
+const ATTRIBUTE_BYTES_MAX: usize = 64 << 10;
 
 /// The patterns that choose among the files of a directory.
 #[derive(Default)]
@@ -207,19 +210,15 @@ fn sorted_names(directory: &Path) -> io::Result<Vec<OsString>> {
 
 /// Returns the names and values of a file's extended attributes, such as its capabilities.
 pub(super) fn extended_attributes(path: &Path) -> io::Result<Vec<(OsString, Vec<u8>)>> {
-    // A call without a buffer returns the size.
-    let mut names = vec![0; llistxattr(path, &mut [0_u8; 0])?];
-    if !names.is_empty() {
-        llistxattr(path, &mut names[..])?;
-    }
+    let mut name_buffer = [MaybeUninit::uninit(); ATTRIBUTE_BYTES_MAX];
+    let mut value_buffer = [MaybeUninit::uninit(); ATTRIBUTE_BYTES_MAX];
+    let (names, _) = llistxattr(path, &mut name_buffer)?;
 
     let mut attributes = Vec::new();
     for name in names.split(|&byte| byte == 0) {
         if !name.is_empty() && !name.starts_with(OVERLAY_ATTRIBUTES) {
-            let mut value = vec![0; lgetxattr(path, name, &mut [0_u8; 0])?];
-            let length = lgetxattr(path, name, &mut value[..])?;
-            value.truncate(length);
-            attributes.push((OsStr::from_bytes(name).to_owned(), value));
+            let (value, _) = lgetxattr(path, name, &mut value_buffer)?;
+            attributes.push((OsStr::from_bytes(name).to_owned(), value.to_vec()));
         }
     }
     Ok(attributes)
