@@ -1,6 +1,5 @@
 //! Connects the core to the masters, the routers and the subscribers.
 
-mod background;
 mod directory;
 mod examinations;
 mod image_calls;

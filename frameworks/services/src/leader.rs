@@ -7,11 +7,13 @@ use std::sync::Arc;
 
 use futures::TryStreamExt;
 use mezzo_access::SchedulerLeader;
-use mezzo_scheduler_shell::{Clock, Framework, JournalFeed, ShellError, Term, get_from_leader};
+use mezzo_scheduler_shell::{
+    Background, Clock, Framework, JournalFeed, ShellError, Term, get_from_leader,
+};
 use mezzo_sdk::state::{Entry, StateError};
 use mezzo_sdk::v1::state::Name;
 use mezzo_sdk::{Event, v1};
-use mezzo_services_core::{Config, Effect, Input, Scheduler};
+use mezzo_services_core::{Config, Effect, Input, LaunchCheck, Scheduler};
 use mezzo_telemetry::chain;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -31,8 +33,23 @@ pub(crate) struct State {
     pub(crate) references: References,
     pub(crate) storages: Storages,
     pub(crate) journal_feed: JournalFeed,
+    background: Background<Input>,
     /// Signals the end of each round.
     pub(crate) rounds: watch::Sender<()>,
+}
+
+impl State {
+    fn check_launch(&mut self, check: LaunchCheck, term: &Term) {
+        let master = term.master.clone();
+        let user = if check.runs_on_host { self.daemon.user.clone() } else { String::new() };
+        let launch = v1::master::LaunchCheck { container: None, user, has_volumes: true };
+
+        self.background.start(term, async move {
+            // Only a refusal delays a stop. The agent's condition shows its silence.
+            let answer = master.check_launch(&check.role, launch, &check.agent).await;
+            Some(Input::LaunchChecked(check, answer.unwrap_or_default()))
+        });
+    }
 }
 
 pub(crate) struct Services(pub(crate) Arc<Daemon>);
@@ -91,6 +108,7 @@ impl Framework for Services {
                 references: References::default(),
                 storages: Storages::default(),
                 journal_feed: JournalFeed::default(),
+                background: Background::default(),
                 rounds: watch::Sender::new(()),
             },
             info,
@@ -132,6 +150,9 @@ impl Framework for Services {
     }
 
     async fn finish_round(&mut self, state: &mut State, term: &mut Term) -> Result<(), StateError> {
+        while let Some(input) = state.background.take() {
+            state.core.handle(state.clock.now(), input);
+        }
         state.core.handle_timeout(state.clock.now());
         state.encryption.check(&mut state.core, term).await?;
         if state.core.is_subscribed()
@@ -153,6 +174,7 @@ impl Framework for Services {
                 Effect::Roles { roles, suppressed } => {
                     term.connection.push_roles(roles, suppressed);
                 }
+                Effect::CheckLaunch(check) => state.check_launch(check, term),
                 Effect::KeepNames(service) => term.names.keep_below(&service),
                 Effect::Name(name, ip) => term.names.set(
                     &name,

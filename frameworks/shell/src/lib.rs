@@ -15,6 +15,7 @@
 //! | `offer_holders` | the frameworks that keep offers from a waiting task |
 //! | `dispatcher`, `peer` | authentication, and the choice between answering and forwarding a request |
 
+mod background;
 mod connection;
 mod denied_roles;
 mod dispatcher;
@@ -34,6 +35,7 @@ mod postponed_roles;
 mod read_only;
 mod server;
 
+pub use background::Background;
 pub use connection::Connection;
 pub use dispatcher::STANDBY;
 pub use error::{DispatchError, ShellError, refusal};

@@ -13,7 +13,7 @@ use mezzo_apps_model::routing::{PortRanges, RouterSettings};
 use mezzo_apps_model::{PathId, Route, Settings};
 use mezzo_apps_notifications::{Notifier, Round};
 use mezzo_router_protocol::{Update, WakeState};
-use mezzo_scheduler_shell::{Clock, JournalFeed, Term, join_host_port};
+use mezzo_scheduler_shell::{Background, Clock, JournalFeed, Term, join_host_port};
 use mezzo_sdk::state::{Entry, StateError};
 use mezzo_sdk::{Event, v1};
 use mezzo_telemetry::chain;
@@ -21,7 +21,6 @@ use mezzo_types::Now;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::background::Background;
 use super::directory::{AgentList, Directory};
 use super::keep_waiters::KeepWaiters;
 use super::storage_copies::StorageCopies;
@@ -49,7 +48,7 @@ pub(crate) struct State {
     pub(crate) notifier: Notifier,
     notification_sender: Sender,
     pub(super) usage_reader: UsageReader,
-    pub(super) background: Background,
+    pub(super) background: Background<Input>,
     pub(crate) directory: Arc<Directory>,
     /// Has a change while the core has not seen the directory's latest list.
     agent_lists: watch::Receiver<Option<Arc<AgentList>>>,
@@ -146,7 +145,7 @@ impl State {
             notifier,
             notification_sender: Sender::new(),
             usage_reader: UsageReader::new(Arc::clone(&directory)),
-            background: Background::new(),
+            background: Background::default(),
             agent_lists: directory.subscribe(),
             directory,
             keep_waiters: KeepWaiters::default(),

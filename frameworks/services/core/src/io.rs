@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use mezzo_proto::v1;
-use mezzo_types::{FrameworkId, OfferId};
+use mezzo_types::{AgentId, FrameworkId, OfferId};
 
 use crate::api::{Changes, NewNodes, NodeAction, NodeSelection, PlanAction};
 use crate::{Executor, Files, StorageVersion};
@@ -44,6 +44,19 @@ pub enum Input {
     /// The versions of the storages of [`storage_roles`](crate::Scheduler::storage_roles).
     /// `None` if the role has no storage.
     Storages(BTreeMap<String, Option<StorageVersion>>),
+    /// The answer to [`Effect::CheckLaunch`]: the agent's reason for a refusal, if it has given one.
+    LaunchChecked(LaunchCheck, Option<String>),
+}
+
+/// The question whether an agent would launch a node now.
+#[derive(Clone, Debug, PartialEq)]
+pub struct LaunchCheck {
+    pub service: String,
+    pub node: String,
+    pub role: String,
+    pub agent: AgentId,
+    /// True if the node runs without an image, and thus as a user of the agent's machine.
+    pub runs_on_host: bool,
 }
 
 /// A request about one service; see [`Scheduler::draft`](crate::Scheduler::draft).
@@ -144,6 +157,8 @@ pub enum Effect {
     Name(String, Option<IpAddr>),
     /// Keeps the DNS names that an earlier leader has published for this service.
     KeepNames(String),
+    /// Asks an agent about a launch. [`Input::LaunchChecked`] must follow in any case.
+    CheckLaunch(LaunchCheck),
 }
 
 impl Effect {

@@ -54,7 +54,7 @@ pub use error::{
     AdoptionError, Error, PackageError, PasswordError, PortError, RestoreError, ValueError,
     Violation,
 };
-pub use io::{Command, Config, Effect, Input};
+pub use io::{Command, Config, Effect, Input, LaunchCheck};
 pub use package::{Files, Package, Parameter, ParameterType, Values};
 pub use plan::{Operation, StepState};
 pub use ports::PortRequest;

@@ -125,6 +125,19 @@ pub(crate) struct Step {
     pub shortage: Option<Shortage>,
     #[serde(skip)]
     pub retry_at_ns: u64,
+    #[serde(skip)]
+    pub consent: Consent,
+}
+
+/// The state of the question whether an agent would start a step's node again.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Consent {
+    #[default]
+    Unasked,
+    Wanted,
+    Asked,
+    /// Has the reason for a refusal.
+    Answered(Option<String>),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -186,7 +199,10 @@ impl Plan {
     /// Returns whether other plans must wait. A plan that waits at a gate or for resources lets
     /// them go ahead.
     pub fn holds_turn(&self) -> bool {
-        self.steps().any(|step| step.is_committed || step.attempt.is_some() || step.host.is_some())
+        self.steps().any(|step| {
+            let has_task = step.attempt.is_some() || step.host.is_some();
+            step.is_committed || has_task || step.consent != Consent::Unasked
+        })
     }
 
     pub fn has_task(&self) -> bool {
@@ -231,6 +247,7 @@ impl Step {
         self.is_committed = false;
         self.attempt = None;
         self.host = None;
+        self.consent = Consent::Unasked;
         self.actions.clear();
         if !self.is_open() {
             self.message = String::new();

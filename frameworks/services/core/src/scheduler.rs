@@ -19,7 +19,9 @@ use crate::records::{
 };
 use crate::service::{Chronicle, REFUSAL, impact, unlisted};
 use crate::unmanaged_names::UnmanagedNames;
-use crate::{Command, Config, Draft, Effect, Error, Input, RestoreError, Service, Violation};
+use crate::{
+    Command, Config, Draft, Effect, Error, Input, LaunchCheck, RestoreError, Service, Violation,
+};
 
 /// The state of the leading scheduler.
 pub struct Scheduler {
@@ -347,6 +349,9 @@ impl Scheduler {
                     (have_problems_changed && service.needs_offers())
                         || service.agents().any(|agent| former.contains_key(agent))
                 });
+            }
+            Input::LaunchChecked(LaunchCheck { service, node, .. }, refusal) => {
+                self.change(&service, |own, _| own.launch_checked(&node, refusal.as_deref()));
             }
             Input::Storages(storages) => {
                 if storages != self.cx.storages {

@@ -31,6 +31,7 @@ mod harms;
 mod hold;
 mod hooks;
 mod joining;
+mod launch_checks;
 mod launches;
 mod names;
 mod offers;
@@ -315,6 +316,7 @@ impl Service {
             }
             self.settle_releases(&cx.services);
             self.sweep();
+            self.ask_agents(cx);
         }
 
         self.kill_unwanted_tasks(cx);

@@ -158,7 +158,7 @@ impl Scheduler {
     pub(super) fn poll_effect(&mut self, world: &mut World) -> Option<Effect> {
         match self {
             Self::Apps(core) => poll_apps(core, world),
-            Self::Services(core) => poll_services(core),
+            Self::Services(core) => poll_services(core, world),
         }
     }
 
@@ -230,13 +230,16 @@ fn poll_apps(core: &mut apps::Scheduler, world: &mut World) -> Option<Effect> {
     }
 }
 
-fn poll_services(core: &mut services::Scheduler) -> Option<Effect> {
+fn poll_services(core: &mut services::Scheduler, world: &World) -> Option<Effect> {
     loop {
         match core.poll_effect()? {
             services::Effect::Persist(batch) => return Some(Effect::Persist(batch)),
             services::Effect::Call(call) => return Some(Effect::Call(call)),
             services::Effect::Roles { roles, suppressed } => {
                 return Some(Effect::Roles { roles, suppressed });
+            }
+            services::Effect::CheckLaunch(check) => {
+                core.handle(now(world.now_ns), services::Input::LaunchChecked(check, None));
             }
             // The simulation has no DNS.
             services::Effect::Name(..) | services::Effect::KeepNames(_) => {}

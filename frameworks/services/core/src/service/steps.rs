@@ -1,9 +1,10 @@
 //! Carries out the actions of a step.
 
-use mezzo_toolkit::{Mismatch, mark_gone_advice};
+use mezzo_toolkit::mark_gone_advice;
 
 use super::Service;
 use super::conditions::obstacle_of_agent;
+use super::launch_checks::await_consent;
 use crate::action::{Action, Invocation};
 use crate::context::Context;
 use crate::node::{Claim, Goal, Mode, Node, Stage};
@@ -43,7 +44,7 @@ pub(super) enum Obstacle {
     #[error("{0} could not start again, because its agent is deactivated; run `mezzo reactivate`")]
     Deactivated(String),
     #[error("{0} could not start again, because {1}")]
-    Refused(String, Mismatch),
+    Refused(String, String),
     #[error("{0} is not ready")]
     Unready(String),
     #[error("{0} is down, or its agent is draining")]
@@ -130,7 +131,12 @@ impl Service {
                     self.change_node(action, plan, step)
                 }
             }
-            (Action::Guard, Some(node)) if !plan.force => self.guard(node, step).into(),
+            (Action::Guard, Some(node)) if !plan.force => match self.guard(node, step) {
+                None if matches!(step.actions.front(), Some(Action::Commit)) => {
+                    await_consent(node, step, cx)
+                }
+                obstacle => obstacle.into(),
+            },
             (Action::Stop(_), Some(node)) if !plan.force => match self.guard_stop(node) {
                 Some(obstacle) => Progress::Blocked(obstacle),
                 None => self.change_node(action, plan, step),
@@ -191,7 +197,7 @@ impl Service {
                 return Some(Obstacle::Deactivated(node.name.clone()));
             }
             if let Some(problem) = node.condition.refusal(true) {
-                return Some(Obstacle::Refused(node.name.clone(), problem));
+                return Some(Obstacle::Refused(node.name.clone(), problem.to_string()));
             }
         }
 

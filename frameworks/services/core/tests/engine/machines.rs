@@ -222,6 +222,21 @@ fn node_on_a_full_disk_restarts_only_when_space_is_free() {
 }
 
 #[test]
+fn node_restarts_only_when_its_agent_would_start_it() {
+    let mut world = World::deployed();
+    let agent = world.agent_of("data-1");
+    world.cluster.agents[agent].refusal = Some("plugin 'audit' is down");
+    world.act(NodeAction::Restart, "data-1").unwrap();
+    world.wait_because("data-1 could not start again, because plugin 'audit' is down");
+    world.fail_over();
+    world.wait(60);
+    assert!(!has_stopped_a_node(&world));
+
+    world.cluster.agents[agent].refusal = None;
+    assert!(world.finish().contains("stop data-1"));
+}
+
+#[test]
 fn node_on_a_deactivated_agent_restarts_only_after_the_reactivation() {
     let mut world = World::deployed();
     let agent = world.agent_of("data-1");

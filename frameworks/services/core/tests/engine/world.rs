@@ -348,6 +348,12 @@ impl World {
                 Effect::Roles { suppressed, .. } => {
                     self.cluster.is_suppressed = !suppressed.is_empty();
                 }
+                Effect::CheckLaunch(check) => {
+                    let mut agents = self.cluster.agents.iter();
+                    let agent = agents.find(|agent| agent.id.value == check.agent.as_str());
+                    let refusal = agent.and_then(|agent| agent.refusal).map(str::to_owned);
+                    self.cluster.events.push_back(Input::LaunchChecked(check, refusal));
+                }
                 Effect::KeepNames(_) => {}
                 Effect::Name(name, ip) => {
                     self.names.insert(name, ip);

@@ -1,31 +1,33 @@
-//! Runs the slow effects of the core beside the leader's loop.
+//! Runs the slow effects of a core beside the leader's loop.
 
 use std::sync::Arc;
 
-use mezzo_apps_core::Input;
-use mezzo_scheduler_shell::Term;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
+
+use crate::Term;
 
 /// Number of results that can wait for the next round.
 const RESULTS_MAX: usize = 64;
 
 /// The core limits the number of tasks. They end with the term, because the next leader decides
 /// anew.
-pub(super) struct Background {
+pub struct Background<Input> {
     tasks: JoinSet<()>,
     sender: mpsc::Sender<Input>,
     results: mpsc::Receiver<Input>,
 }
 
-impl Background {
-    pub(super) fn new() -> Background {
+impl<Input> Default for Background<Input> {
+    fn default() -> Self {
         let (sender, results) = mpsc::channel(RESULTS_MAX);
         Background { tasks: JoinSet::new(), sender, results }
     }
+}
 
+impl<Input: Send + 'static> Background<Input> {
     /// Begins `work`, whose end starts a round.
-    pub(super) fn start(
+    pub fn start(
         &mut self,
         term: &Term,
         work: impl Future<Output = Option<Input>> + Send + 'static,
@@ -46,7 +48,7 @@ impl Background {
     }
 
     /// Returns the result of a task that has ended.
-    pub(super) fn take(&mut self) -> Option<Input> {
+    pub fn take(&mut self) -> Option<Input> {
         self.results.try_recv().ok()
     }
 }

@@ -1,0 +1,67 @@
+//! Asks a node's agent whether it would start the node again, before the node stops for a restart.
+//!
+//! The agent's condition is not enough: it may be seconds old, and covers only a full disk.
+
+use std::time::Duration;
+
+use super::Service;
+use super::steps::{Obstacle, Progress};
+use crate::context::Context;
+use crate::node::Node;
+use crate::plan::{Consent, Plan, Step};
+use crate::{Effect, LaunchCheck, Operation};
+
+/// Time after which an agent that has refused is asked again. The step repeats its gate then.
+const RETRY_DELAY: Duration = Duration::from_secs(5);
+
+/// Lets a step commit itself to a restart only after a fresh answer of the node's agent.
+pub(super) fn await_consent(node: &Node, step: &mut Step, cx: &Context) -> Progress {
+    if step.operation != Some(Operation::Restart) || !node.is_serving() {
+        step.consent = Consent::Unasked;
+        return Progress::Done;
+    }
+
+    match std::mem::take(&mut step.consent) {
+        Consent::Answered(None) => return Progress::Done,
+        Consent::Answered(Some(reason)) => {
+            step.retry_at_ns = cx.now.plus(RETRY_DELAY);
+            cx.wake_at(step.retry_at_ns);
+            return Progress::Blocked(Obstacle::Refused(node.name.clone(), reason));
+        }
+        Consent::Unasked | Consent::Wanted => step.consent = Consent::Wanted,
+        Consent::Asked => step.consent = Consent::Asked,
+    }
+    Progress::Underway
+}
+
+impl Service {
+    /// Sends the questions for which steps wait.
+    pub(super) fn ask_agents(&mut self, cx: &mut Context) {
+        let mut names = Vec::new();
+        for step in self.plans.iter_mut().flat_map(Plan::steps_mut) {
+            if step.consent == Consent::Wanted {
+                step.consent = Consent::Asked;
+                names.push(step.node.clone());
+            }
+        }
+
+        for node in names.iter().filter_map(|name| self.nodes.get(name)) {
+            let Some(agent) = node.agent() else { continue };
+            cx.effects.push_back(Effect::CheckLaunch(LaunchCheck {
+                service: self.name().to_owned(),
+                node: node.name.clone(),
+                role: self.role(),
+                agent: agent.clone(),
+                runs_on_host: self.definition.text("runtime", Some(node)) == "host",
+            }));
+        }
+    }
+
+    pub(crate) fn launch_checked(&mut self, node: &str, refusal: Option<&str>) {
+        for step in self.plans.iter_mut().flat_map(Plan::steps_mut) {
+            if step.node == node && step.consent == Consent::Asked {
+                step.consent = Consent::Answered(refusal.map(str::to_owned));
+            }
+        }
+    }
+}
