@@ -69,6 +69,9 @@ impl<'a> Schedulers<'a> {
             let mut harm = Harm::new(HarmKind::Unchecked, kind, message);
             if matches!(action, Action::RemoveSecret { .. } | Action::RemoveBackupStorage { .. }) {
                 harm = harm.implied_by_force();
+            } else if matches!(action, Action::KillTask { .. }) {
+                // A kill may be the remedy for a cluster in trouble.
+                harm = harm.requested_if(true);
             }
             Impact { harms: vec![harm.remedy(failure.without_hint())], ..Impact::default() }
         })
@@ -85,6 +88,9 @@ fn concerns(action: &Action, kind: &SchedulerKind, framework: &FrameworkInfo) ->
     let is_asked = match action {
         Action::RemoveFramework { framework_id } => {
             framework.id.as_ref().is_some_and(|id| id.value == *framework_id)
+        }
+        Action::KillTask { framework_id, .. } => {
+            is_apps && framework.id.as_ref().is_some_and(|id| id.value == *framework_id)
         }
         Action::RemoveService { .. } => is_apps,
         Action::RemoveBackupStorage { .. } => !is_apps,

@@ -11,7 +11,7 @@ use mezzo_sdk::v1::master::response::GetAgents;
 use mezzo_sdk::v1::master::response::get_agents::Away;
 use serde::Serialize;
 
-use super::sole_copies::{self, Departure};
+use super::sole_copies;
 use super::{client, now};
 use crate::arguments::Global;
 use crate::client::find;
@@ -235,7 +235,7 @@ async fn check_reported_name(global: &Global, member: &Member, name: &str) -> Re
 async fn check_data(global: &Global, member: &Member, force: bool) -> Result<(), Failure> {
     let master = global.connect().await?;
     for id in agents_of(global, member).await? {
-        sole_copies::confirm_loss(global, &master, &id, Departure::Now { force }).await?;
+        sole_copies::confirm_loss(global, &master, &id, force).await?;
     }
     Ok(())
 }

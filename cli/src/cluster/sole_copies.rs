@@ -24,9 +24,7 @@ const ATTEMPTS: [Duration; 3] =
 /// The time at which an agent is given up.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Departure {
-    Now {
-        force: bool,
-    },
+    Now,
     /// An agent that is away is given up just when it has returned.
     AfterDrain,
 }
@@ -49,11 +47,10 @@ pub(super) async fn confirm_loss(
     global: &Global,
     master: &Master,
     agent_id: &AgentId,
-    departure: Departure,
+    force: bool,
 ) -> Result<(), Failure> {
-    let force = departure == Departure::Now { force: true };
     loop {
-        let (harms, doubt) = losses(global, master, agent_id, departure).await?;
+        let (harms, doubt) = losses(global, master, agent_id, Departure::Now).await?;
         if !global.consent.obtain(&harms, force).await? {
             if let Some(doubt) = doubt {
                 warn(&doubt);
@@ -205,7 +202,7 @@ mod tests {
 
     #[test]
     fn agent_with_unknown_volumes_needs_a_flag_unless_it_is_silent() {
-        let now = Departure::Now { force: false };
+        let now = Departure::Now;
 
         assert!(Contact::Failed { cause: String::new() }.harm("a1", now).is_some());
         assert!(Contact::Silent.harm("a1", now).is_none());

@@ -166,7 +166,7 @@ pub(crate) async fn users(global: &Global, command: UsersCommand) -> Result<(), 
     let client = client(global)?;
     match command {
         UsersCommand::Add { name, grant, expiry } => {
-            put(&client, &name, grant).await?;
+            put(global, &client, &name, grant).await?;
             tokens::create(&client, Purpose::User(name), expiry.ttl, Vec::new(), global.output)
                 .await
         }
@@ -213,7 +213,28 @@ async fn ci_harms(client: &Client, user: &str) -> Result<Vec<Harm>, Failure> {
     Ok(Vec::from_iter(harm))
 }
 
-async fn put(client: &Client, name: &str, flags: GrantFlags) -> Result<(), Failure> {
+/// Names the CI logins that lose rights if their owner gets `grant`.
+async fn lowering_harms(client: &Client, user: &str, grant: &Grant) -> Result<Vec<Harm>, Failure> {
+    let mut logins = client.logins().await?;
+    logins.retain(|login| {
+        let loses_rights = |own: &Grant| own.limited_to(grant).as_ref() != Some(own);
+        login.owner == user && login.grant.as_ref().is_some_and(loses_rights)
+    });
+
+    let harm = name_list(logins.into_iter().filter_map(|login| login.name)).map(|names| {
+        let message = format!("the CI logins of {user} lose rights too: {names}");
+        Harm::new(HarmKind::LostProtection, user, message)
+            .remedy("first replace them with `mezzo logins create`")
+    });
+    Ok(Vec::from_iter(harm))
+}
+
+async fn put(
+    global: &Global,
+    client: &Client,
+    name: &str,
+    flags: GrantFlags,
+) -> Result<(), Failure> {
     let users = client.users().await?;
     let current = users.iter().find(|user| user.name == name).map(|user| &user.grant);
     flags.check_roles(current)?;
@@ -223,6 +244,8 @@ async fn put(client: &Client, name: &str, flags: GrantFlags) -> Result<(), Failu
         }
         _ => Failure::of(&error),
     })?;
+
+    while global.consent.obtain(&lowering_harms(client, name, &grant).await?, false).await? {}
 
     let summary = describe(name, &grant);
     client.put_user(name, grant).await?;

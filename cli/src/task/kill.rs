@@ -2,14 +2,16 @@
 
 use std::time::Duration;
 
+use mezzo_harms::Action;
 use mezzo_sdk::v1::master::KillTaskResponse;
 use mezzo_sdk::v1::master::response::GetTasks;
-use mezzo_sdk::v1::{FrameworkId, Task, TaskId};
+use mezzo_sdk::v1::{FrameworkId, Task, TaskId, TaskState};
 use mezzo_sdk::{Master, OperatorError, is_terminal};
 
 use crate::arguments::Global;
 use crate::arguments::values::positive_duration;
 use crate::client::find;
+use crate::client::impact::Schedulers;
 use crate::output::failure::{Failure, note, warn};
 use crate::output::machines::Machines;
 use crate::output::task_names::short_task_id;
@@ -38,6 +40,11 @@ pub(crate) async fn kill(global: &Global, arguments: KillArguments) -> Result<()
     find::check_one_owner(&tasks, &[&arguments.task], framework.as_deref())?;
     let machines = Machines::fetch(global).await;
 
+    let is_named = |task: &&Task| {
+        task.task_id == task_id && framework_id.as_ref().is_none_or(|id| *id == task.framework_id)
+    };
+    confirm(global, &master, tasks.tasks.iter().filter(is_named)).await?;
+
     // Try the argument as a full id first, which also finds a task that the user may not view.
     match master.kill_task(task_id, framework_id, arguments.grace).await {
         Err(OperatorError::Refused { code: 404, .. }) => {}
@@ -52,6 +59,7 @@ pub(crate) async fn kill(global: &Global, arguments: KillArguments) -> Result<()
         instances::named(&tasks, &arguments.task, framework.as_deref()).unwrap_or_default();
     active.retain(|task| !is_terminal(task.state()));
     if !active.is_empty() {
+        confirm(global, &master, active.iter().copied()).await?;
         return kill_instances(&master, &machines, &active, arguments.grace).await;
     }
 
@@ -63,10 +71,32 @@ pub(crate) async fn kill(global: &Global, arguments: KillArguments) -> Result<()
         ))
         .hint("`mezzo ps` lists the running tasks"));
     }
+
+    confirm(global, &master, [task]).await?;
     let task_id = task.task_id.clone();
     let framework_id = task.framework_id.clone();
     let response = master.kill_task(task_id, Some(framework_id), arguments.grace).await?;
     report_outcome(&machines, &task.task_id.value, response)
+}
+
+/// Fails unless the user accepts the harms of killing `instances`. They have one name, and thus the
+/// same harms. Only a running task in an image can have files in a `VOLUME`.
+async fn confirm<'a>(
+    global: &Global,
+    master: &Master,
+    instances: impl IntoIterator<Item = &'a Task>,
+) -> Result<(), Failure> {
+    let has_files =
+        |task: &&Task| task.state() == TaskState::TaskRunning && task.container.is_some();
+    let Some(Task { framework_id, task_id, .. }) = instances.into_iter().find(has_files) else {
+        return Ok(());
+    };
+
+    let action = Action::KillTask {
+        framework_id: framework_id.value.clone(),
+        task_id: task_id.value.clone(),
+    };
+    Schedulers::new(global, master).confirm(&action, false).await
 }
 
 /// Tears down a run that would otherwise launch its waiting instances in place of the killed

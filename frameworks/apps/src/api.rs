@@ -142,6 +142,10 @@ async fn answer(
             let audit = start_audit(&call);
             finish_audit(audit, notifications::test(leader, call).await)
         }
+        Handler::DisallowNetwork => {
+            let audit = start_audit(&call);
+            finish_audit(audit, notifications::disallow(leader, call).await)
+        }
         Handler::KeepImage => {
             let audit = start_audit(&call);
             finish_audit(audit, built_images::keep(node, leader, call, &head.headers, body).await)

@@ -25,6 +25,10 @@ pub enum Action {
         agent_id: String,
         machine: String,
     },
+    KillTask {
+        framework_id: String,
+        task_id: String,
+    },
     RemoveFramework {
         framework_id: String,
     },

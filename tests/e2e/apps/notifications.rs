@@ -52,7 +52,8 @@ fn failed_job_reaches_its_own_role_and_urls_stay_secret() -> Result<()> {
     assert_refused(&ann, "test chat", "redirect");
     chat.set_reaction(Reaction::Fail);
     assert_refused(&ann, "test chat", "status 500");
-    notify(admin, &format!("disallow {}", ann.ip()), &chat)?;
+    assert_refused(admin, &format!("disallow {}", ann.ip()), "add --end-protection");
+    notify(admin, &format!("disallow {} --end-protection", ann.ip()), &chat)?;
     assert_refused(&ann, "test chat", "is not public");
     assert!(bank.requests().is_empty());
 

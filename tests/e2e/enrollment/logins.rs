@@ -45,6 +45,11 @@ fn ci_login_works_without_files_until_it_ends() -> Result<()> {
         assert_contains(&pipeline.error_of(&Vec::from_iter(line.split(' ')))?, reason);
     }
 
+    // Only a change that takes a right from the login is a harm.
+    let lowering = cluster.first.error_of(&["users", "add", "ann", "--role", "blog"])?;
+    assert_contains(&lowering, "the CI logins of ann lose rights too");
+    cluster.first.run(&["users", "add", "ann", "--role", "blog,shop,wiki"])?;
+
     // The expiry of a login closes its connections, and leaves other logins alone.
     let brief = cluster.add_pipeline(&ann, &["--ttl", "10s"])?;
     end_of(&mut enter_app(&brief)?)?;

@@ -108,6 +108,7 @@ fn schedulers_refuse_each_harm_and_change_nothing() -> Result<()> {
     let new_app = |settings| json!({ "definition": { "id": "/shop/new", "cmd": "true", "mezzo": settings }, "force": true });
     let mut slow = update("/shop/web", json!({ "env": { "A": "1" } }));
     slow["beganAt"] = "2020-01-01T00:00:00Z".into();
+    let mistyped = json!({ "name": "dta", "path": "data" });
     let deletion = json!({ "deleteData": true, "force": true });
 
     let before = bed.state()?;
@@ -119,6 +120,7 @@ fn schedulers_refuse_each_harm_and_change_nothing() -> Result<()> {
         ("dataLoss", "DELETE /mezzo/v1/project-volumes/left", json!([left[0]["id"]])),
         ("dataLoss", "DELETE /v1/services/notes?data=true&force=true", json!({})),
         ("dataLoss", "POST /v1/services/notes/nodes/replace", json!({ "nodes": ["web-0"] })),
+        ("dataLoss", APPLY, update("/shop/db", json!({ "mezzo": { "volumes": [mistyped] } }))),
         ("downtime", APPLY, update("/shop/web", json!({ "mezzo": { "routes": ["other.test"] } }))),
         ("downtime", "PUT /mezzo/v1/router/settings?tcpPorts=none", Value::Null),
         ("secondWriter", APPLY, update("/shop/db", json!({ "instances": 2 }))),

@@ -39,8 +39,10 @@ impl Forecast<'_> {
             Action::RemoveFramework { framework_id } => self.remove_framework(framework_id),
             Action::RemoveService { name, role } => self.remove_service(name, role),
             // The scheduler itself refuses the removal of a storage. The shell knows all uses of
-            // secrets.
-            Action::RemoveBackupStorage { .. } | Action::RemoveSecret { .. } => None,
+            // secrets, and the files that end with a task.
+            Action::RemoveBackupStorage { .. }
+            | Action::RemoveSecret { .. }
+            | Action::KillTask { .. } => None,
         };
         Impact { harms: harm.into_iter().collect(), ..Impact::default() }
     }

@@ -138,6 +138,21 @@ impl Notifier {
         Ok(())
     }
 
+    /// Returns the networks that would remain after [`disallow`](Self::disallow).
+    ///
+    /// # Errors
+    /// The list lacks this network.
+    pub fn networks_without(&self, network: &str) -> Result<AllowedNetworks, TargetError> {
+        let mut networks = self.networks.clone();
+        networks.remove(network)?;
+        Ok(networks)
+    }
+
+    /// Returns the URLs of all targets, each with its target.
+    pub fn urls(&self) -> impl Iterator<Item = (&TargetId, &str)> {
+        self.targets.iter().flat_map(|(id, target)| target.urls().map(move |url| (id, url)))
+    }
+
     /// Undoes [`allow`](Self::allow).
     ///
     /// # Errors

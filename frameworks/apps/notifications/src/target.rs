@@ -126,6 +126,10 @@ impl Target {
         &self.outbox
     }
 
+    pub fn urls(&self) -> impl Iterator<Item = &str> {
+        self.settings.iter().flat_map(Settings::urls).map(|(_, url)| url)
+    }
+
     pub fn is_unreadable(&self) -> bool {
         self.settings.is_none()
     }

@@ -3,8 +3,11 @@
 //! A role's targets count as a part of the group with the role's name. The cluster's targets need
 //! the permission for all apps.
 
+use std::collections::BTreeSet;
+
 use axum::body::Body;
 use axum::response::IntoResponse;
+use futures::future::join_all;
 use http::{HeaderMap, StatusCode};
 use mezzo_access::{Caller, Principal};
 use mezzo_apps_notifications::api::NewTarget;
@@ -153,8 +156,28 @@ pub(super) fn allow(state: &mut State, call: &mut Call) -> Reply {
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 
-pub(super) fn disallow(state: &mut State, call: &mut Call) -> Reply {
+/// Resolves the URLs of all targets first, to find those that need the network.
+pub(super) async fn disallow(leader: &Handle, call: Call) -> Reply {
     call.caller.check_all(Action::ManageApps)?;
-    state.notifier.disallow(&call.parameter("network").unwrap_or_default())?;
+    let network = call.parameter("network").unwrap_or_default();
+
+    let asked = network.clone();
+    let reading = leader.read(move |State { notifier, .. }| {
+        let urls = Vec::from_iter(notifier.urls().map(|(id, url)| (id.clone(), url.to_owned())));
+        notifier.networks_without(&asked).map(|after| (notifier.networks().clone(), after, urls))
+    });
+    let (before, after, urls) = reading.await??;
+
+    let lookups = urls.iter().map(async |(id, url)| {
+        let webhook = Webhook::resolve(url, id.role(), &before).await.ok()?;
+        (!webhook.is_permitted_by(&after)).then_some(id)
+    });
+    let cut_off = BTreeSet::from_iter(join_all(lookups).await.into_iter().flatten());
+    call.check_harms(&Vec::from_iter(cut_off.into_iter().map(|id| {
+        let message = format!("{id} gets no more messages, because it needs the network {network}");
+        Harm::new(HarmKind::LostProtection, id.name(), message)
+    })))?;
+
+    leader.write(move |state| state.notifier.disallow(&network)).await??;
     Ok(StatusCode::NO_CONTENT.into_response())
 }

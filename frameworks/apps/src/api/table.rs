@@ -40,6 +40,8 @@ pub(super) enum Handler {
     AddTarget,
     /// Also waits for the target's receiver.
     TestTarget,
+    /// Also resolves the URLs of all targets.
+    DisallowNetwork,
     /// Also waits for the agents that keep the image.
     KeepImage,
     /// Also asks the master.
@@ -188,7 +190,7 @@ const ENDPOINTS: &[(&str, &str, Handler)] = &[
     ("POST", "/mezzo/v1/notifications/ITEM/test", Handler::TestTarget),
     ("GET", NETWORKS_PATH, Read(notifications::networks)),
     ("PUT", NETWORKS_PATH, Write(notifications::allow)),
-    ("DELETE", NETWORKS_PATH, Write(notifications::disallow)),
+    ("DELETE", NETWORKS_PATH, Handler::DisallowNetwork),
     ("GET", MASTERS_BACKUP_PATH, Read(masters_backup::show)),
     ("POST", MASTERS_BACKUP_PATH, Write(masters_backup::report)),
     ("DELETE", MASTERS_BACKUP_PATH, Write(masters_backup::forget)),

@@ -103,6 +103,10 @@ impl Webhook {
         Ok(Self { url, addresses })
     }
 
+    pub(crate) fn is_permitted_by(&self, networks: &AllowedNetworks) -> bool {
+        self.addresses.iter().any(|address| networks.permits(address.ip()))
+    }
+
     /// Posts `body`, or sends a GET request without a body. Reads only the response's status.
     async fn call(self, body: Option<Vec<u8>>) -> Result<(), WebhookError> {
         // A second lookup, a proxy or a redirect could lead to an address that was not checked.

@@ -39,8 +39,7 @@ impl<'a> VolumeEffects<'a> {
     /// Returns the effects that need a confirmation.
     pub fn harms(plan: &'a Plan, catalog: &'a Catalog, stored: &'a ProjectVolumes) -> Vec<Harm> {
         let projects = VolumeEffects::by_project(plan, catalog, stored);
-        let harms =
-            projects.iter().flat_map(|own| [own.lost_schedules(), own.left_image_volumes()]);
+        let harms = projects.iter().flat_map(|own| [own.lost_schedules(), own.left_volumes()]);
         harms.flatten().collect()
     }
 
@@ -189,9 +188,9 @@ impl<'a> VolumeEffects<'a> {
         Some(harm.remedy(remedy).implied_by_force())
     }
 
-    /// Names the `VOLUME`s without whose data an app would start, for example because its new image
-    /// has another path. No file or flag of the user names these mounts.
-    fn left_image_volumes(&self) -> Option<Harm> {
+    /// Names the volumes without whose data an app would start: a `VOLUME` that its new image lacks,
+    /// or a volume whose path gets an empty volume, for example after a typing error.
+    fn left_volumes(&self) -> Option<Harm> {
         let used = self
             .volumes
             .values()
@@ -203,8 +202,14 @@ impl<'a> VolumeEffects<'a> {
             // The volumes of a release that has never worked may be left.
             let stable = self.plan.apps.get(&new.id).and_then(|app| app.stable.as_deref());
             let settings = new.mezzo.image_volumes.as_ref();
+            let is_emptied = |path: &String| {
+                let is_empty = |mount: &ProjectMount| {
+                    !used.contains(&mount.name) && !mount.read_only && mount.files().is_empty()
+                };
+                new.mounts().iter().any(|mount| mount.path == *path && is_empty(mount))
+            };
             let is_left = |mount: &&ProjectMount| {
-                mount.from_image
+                (mount.from_image || is_emptied(&mount.path))
                     && used.contains(&mount.name)
                     && new.mounts().iter().all(|kept| kept.name != mount.name)
                     && settings.is_none_or(|settings| !settings.temporary.contains(&mount.path))
@@ -215,7 +220,7 @@ impl<'a> VolumeEffects<'a> {
 
         let names = list(names)?;
         let message = format!(
-            "new instances start without the data in {names}, because these VOLUMEs are no longer mounted"
+            "new instances start without the data in {names}, because these volumes are no longer mounted"
         );
         let remedy = "to take the data along, use `mezzo app volumes export` and `import`";
         Some(Harm::new(HarmKind::DataLoss, &self.project, message).remedy(remedy))

@@ -104,7 +104,7 @@ pub(crate) fn impact(service: &Service, action: &Action, cx: &Context) -> Impact
                 .then(|| Harm::new(HarmKind::LostProtection, role, message).implied_by_force())
         }
         // A service that another service uses cannot be deleted.
-        Action::RemoveService { .. } => None,
+        Action::RemoveService { .. } | Action::KillTask { .. } => None,
     };
     Impact { harms: harm.into_iter().collect(), ..Impact::default() }
 }
