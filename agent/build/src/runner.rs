@@ -22,6 +22,10 @@ use crate::{offline, output};
 /// A tmpfs with a file or a directory for each mount. Removing it removes all mounts and secrets.
 const MOUNTS_DIR: &str = "/run/mounts";
 const SCRIPT: Ownership = Ownership { uid: 0, gid: 0, mode: 0o755 };
+/// The name of the machine in each `RUN`, as in BuildKit.
+const HOSTNAME: &str = "buildkitsandbox";
+/// The files that Buildah mounts for each command.
+const NETWORK_FILES: [&str; 2] = ["/etc/hosts", "/etc/resolv.conf"];
 /// The arguments that each `RUN` gets without an `ARG`. They are in no key of the cache.
 const PROXY_ARGUMENTS: [&str; 5] =
     ["ALL_PROXY", "FTP_PROXY", "HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY"];
@@ -44,9 +48,11 @@ impl Runner<'_> {
     ) -> Result<(), BuildFailure> {
         let _locks = self.lock_caches(&run.mounts).map_err(io_failure("lock a cache mount"))?;
         let volumes = self.prepare_mounts(run, inputs, root).map_err(step_failure)?;
+        let stubs = missing_link_targets(root).map_err(step_failure)?;
 
         let mut command = self.buildah.command("run");
-        command.args(volumes);
+        // A mount at /etc/hostname would swallow the command's changes of that file.
+        command.args(["--no-hostname", "--hostname", HOSTNAME]).args(volumes);
         self.set_variables(run, &mut command);
         command.arg(format!("--user={}", run.user)).arg(format!("--workingdir={}", run.directory));
         command.args(["--", container]).args(&run.command);
@@ -58,6 +64,7 @@ impl Runner<'_> {
             return Err(diagnose_command(status, &tail));
         }
 
+        remove_if_empty(root, &stubs).map_err(step_failure)?;
         umount2(MOUNTS_DIR, MntFlags::MNT_DETACH).map_err(|error| step_failure(error.into()))
     }
 
@@ -178,6 +185,35 @@ impl Runner<'_> {
     fn cache_path(&self, id: &str, ownership: Ownership) -> PathBuf {
         self.cache.mounts_dir().join(Digest::of(format!("{id} {ownership:?}").as_bytes()).hex())
     }
+}
+
+/// Returns the paths that Buildah will create for those [`NETWORK_FILES`] that are dangling links,
+/// each before its directory. Buildah would leave them in the image.
+fn missing_link_targets(root: &Root) -> io::Result<Vec<PathBuf>> {
+    let mut missing = Vec::new();
+    for name in NETWORK_FILES {
+        if !root.resolve_parent(Path::new(name))?.is_symlink() {
+            continue;
+        }
+        for path in root.canonical(name)?.ancestors() {
+            if !root.resolve(path)?.exists() {
+                missing.push(path.to_owned());
+            }
+        }
+    }
+    Ok(missing)
+}
+
+fn remove_if_empty(root: &Root, paths: &[PathBuf]) -> io::Result<()> {
+    for path in paths {
+        let path = root.resolve_parent(path)?;
+        match path.symlink_metadata() {
+            Ok(file) if file.is_file() && file.len() == 0 => fs::remove_file(path)?,
+            // Only an empty directory can be removed.
+            _ => drop(fs::remove_dir(path)),
+        }
+    }
+    Ok(())
 }
 
 /// Creates a copy of `files`, or else an empty directory, in `parent`. Returns its path.

@@ -40,6 +40,12 @@ fn commands_and_mounts_agree() -> Result<()> {
     compare(include_str!("buildkit/cases/run.txt"))
 }
 
+/// The areas in which users have reported that Buildah differs from Docker.
+#[test]
+fn reported_differences_do_not_occur() -> Result<()> {
+    compare(include_str!("buildkit/cases/reports.txt"))
+}
+
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Expectation {
     SameImage,

@@ -2,6 +2,7 @@
 
 mod backup_tools;
 mod build_tools;
+mod buildkit;
 mod cluster;
 mod debian_image;
 mod directory;
@@ -38,6 +39,7 @@ pub mod zookeeper;
 
 pub use backup_tools::BackupTools;
 pub use build_tools::BuildTools;
+pub use buildkit::BuildKit;
 pub use cluster::{Cluster, Options, binary, http_get, tests_release};
 pub use debian_image::debian_image;
 pub use disk::Disk;

@@ -1,7 +1,7 @@
 //! Tar archives, which `ADD` recognizes by their content.
 
 use std::fs::{self, File};
-use std::io::{self, BufRead, BufReader, Read};
+use std::io::{self, BufRead, BufReader, ErrorKind, Read};
 use std::path::Path;
 
 use nix::sys::stat;
@@ -18,8 +18,16 @@ pub(super) fn is_archive(path: &Path) -> io::Result<bool> {
     Ok(open(path)?.entries()?.next().is_some_and(|first| first.is_ok()))
 }
 
-/// Unpacks an archive. Without an `owner`, its files keep their owners.
-pub(super) fn unpack(path: &Path, root: &Root, owner: Option<(u32, u32)>) -> io::Result<()> {
+/// Unpacks an archive into `root`. Without an `owner`, its files keep their owners.
+///
+/// A build cannot create devices. It skips those in `hidden_dir`, the image's `/dev`, which each
+/// container covers with its own devices.
+pub(super) fn unpack(
+    path: &Path,
+    root: &Root,
+    owner: Option<(u32, u32)>,
+    hidden_dir: &Path,
+) -> io::Result<()> {
     let mut archive = open(path)?;
     let mut directories = Vec::new();
 
@@ -28,9 +36,16 @@ pub(super) fn unpack(path: &Path, root: &Root, owner: Option<(u32, u32)>) -> io:
         let name = entry.path()?.into_owned();
         let kind = entry.header().entry_type();
         let is_top = absolute("/", &name.to_string_lossy()) == "/";
-        let is_device = kind.is_block_special() || kind.is_character_special();
-        if is_top || is_device || kind.is_pax_global_extensions() {
+        if is_top || kind.is_pax_global_extensions() {
             continue;
+        }
+        if kind.is_block_special() || kind.is_character_special() {
+            if root.resolve_parent(&name)?.starts_with(hidden_dir) {
+                continue;
+            }
+            let name = name.display();
+            let reason = format!("the device {name} is not supported; remove it from the archive");
+            return Err(io::Error::new(ErrorKind::Unsupported, reason));
         }
 
         Writer::new(root).create_directory(name.parent().unwrap_or(&name))?;
@@ -94,4 +109,30 @@ fn open(path: &Path) -> io::Result<Archive<Box<dyn Read>>> {
         _ => Box::new(file),
     };
     Ok(Archive::new(content))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn skips_only_the_devices_that_no_container_would_see() {
+        let directory = tempfile::tempdir().unwrap();
+        let root = Root::new(directory.path().to_owned());
+        let add_device = |name: &str| {
+            let path = directory.path().join("archive.tar");
+            let mut header = tar::Header::new_gnu();
+            header.set_entry_type(EntryType::Char);
+            header.set_size(0);
+            let mut archive = tar::Builder::new(File::create(&path).unwrap());
+            archive.append_data(&mut header, name, io::empty()).unwrap();
+            archive.finish().unwrap();
+            unpack(&path, &root, None, &directory.path().join("dev"))
+        };
+
+        add_device("dev/null").unwrap();
+        let error = add_device("jail/dev/null").unwrap_err();
+
+        assert!(error.to_string().contains("jail/dev/null is not supported"), "{error}");
+    }
 }

@@ -59,7 +59,12 @@ impl<'a> Writer<'a> {
             return self.copy(source, destination);
         }
         let directory = Writer { mode: None, ..*self }.create_directory(destination)?;
-        archive::unpack(&source.path, &Root::new(directory), self.owner)
+        archive::unpack(
+            &source.path,
+            &Root::new(directory),
+            self.owner,
+            &self.root.resolve("/dev")?,
+        )
     }
 
     /// Copies a file, or the content of a directory. A file goes into `destination` if that is a

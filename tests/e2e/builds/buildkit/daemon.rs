@@ -1,65 +1,34 @@
 //! BuildKit's daemon with runc, and a web server for `ADD`, on the developer's laptop.
 
-use std::fs::{self, File};
-use std::path::{Path, PathBuf};
+use std::fs;
 use std::process::{Child, Command};
 
 use anyhow::{Context, Result};
-use mezzo_tests_harness::{installed, retry};
 use serde_json::Value;
 
-use super::DIRECTORY;
 use super::contents::Contents;
 use crate::builds::fixture::Fixture;
 
 const FILE_SERVER_PORT: u16 = 8123;
 
 pub(super) struct BuildKit {
-    programs: PathBuf,
+    daemon: mezzo_tests_harness::BuildKit,
     file_server: String,
-    processes: Vec<Child>,
-    /// A socket needs a short path.
-    socket_dir: tempfile::TempDir,
+    server_process: Child,
 }
 
 impl BuildKit {
     pub(super) fn start(fixture: &Fixture) -> Result<BuildKit> {
         let laptop = &fixture.laptop;
-        let mut buildkit = BuildKit {
-            programs: installed("buildkit", &Path::new(DIRECTORY).join("install.sh"))?,
-            file_server: format!("http://{}:{FILE_SERVER_PORT}", laptop.ip()),
-            processes: Vec::new(),
-            socket_dir: tempfile::tempdir_in("/tmp")?,
-        };
+        let daemon = mezzo_tests_harness::BuildKit::start(laptop, &fixture.hub)?;
 
-        let mirror = fixture.hub.serve_on(laptop)?;
-        let settings = format!(
-            r#"root = "{}/buildkit"
-            worker.containerd.enabled = false
-            worker.oci = {{ networkMode = "host", gc = false, defaultCgroupParent = "/{}/buildkit" }}
-            registry."docker.io".mirrors = ["{mirror}"]
-            registry."{mirror}".http = true"#,
-            laptop.directory().display(),
-            laptop.cgroup(),
-        );
-        fs::write(laptop.directory().join("buildkitd.toml"), settings)?;
-
-        let mut daemon = Command::new(buildkit.programs.join("buildkitd"));
-        daemon.args(["--config=buildkitd.toml", "--addr", &buildkit.address()]);
-        daemon.arg("--otel-socket-path").arg(buildkit.socket_dir.path().join("traces"));
-        daemon.stderr(File::create(laptop.directory().join("buildkitd.log"))?);
         let mut server = Command::new("busybox");
         server.args(["httpd", "-f", "-h", "context", "-p", &FILE_SERVER_PORT.to_string()]);
+        server.current_dir(laptop.directory());
+        let server_process = laptop.host().run(|| server.spawn())?;
 
-        for mut command in [daemon, server] {
-            command.current_dir(laptop.directory());
-            buildkit.processes.push(laptop.host().run(|| command.spawn())?);
-        }
-        retry("BuildKit", || {
-            laptop
-                .script(&format!("{} debug workers || ! cat buildkitd.log >&2", buildkit.client()))
-        })?;
-        Ok(buildkit)
+        let file_server = format!("http://{}:{FILE_SERVER_PORT}", laptop.ip());
+        Ok(BuildKit { daemon, file_server, server_process })
     }
 
     pub(super) fn file_server(&self) -> &str {
@@ -74,7 +43,7 @@ impl BuildKit {
             "rm -rf layout; sed -i '1{{/^# syntax=/d}}' Dockerfile
             {} build --frontend dockerfile.v0 --local context=context --local dockerfile=. {} \
                 --output type=oci,tar=false,dest=layout,compression=zstd,force-compression=true",
-            self.client(),
+            self.daemon.client(),
             options.join(" "),
         ))?;
 
@@ -83,22 +52,12 @@ impl BuildKit {
         let digest = index["manifests"][0]["digest"].as_str().context("no manifest")?;
         Contents::read(&layout.join("blobs/sha256"), digest)
     }
-
-    fn address(&self) -> String {
-        format!("unix://{}/socket", self.socket_dir.path().display())
-    }
-
-    fn client(&self) -> String {
-        format!("'{}/buildctl' --addr {}", self.programs.display(), self.address())
-    }
 }
 
 impl Drop for BuildKit {
     fn drop(&mut self) {
-        for process in &mut self.processes {
-            let _ = process.kill();
-            let _ = process.wait();
-        }
+        let _ = self.server_process.kill();
+        let _ = self.server_process.wait();
     }
 }
 
