@@ -112,7 +112,7 @@ pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
 }
 
 /// Starts a cluster of one machine, whose agent reads its settings for registries at `hosts_dir`.
-fn start_cluster(registry: &Registry, hosts_dir: &Path) -> Result<JoinedCluster> {
+pub(crate) fn start_cluster(registry: &Registry, hosts_dir: &Path) -> Result<JoinedCluster> {
     let packages = BuildTools::install()?.packages();
     let environment = [
         ("MEZZO_BUILD_PACKAGES", &*packages.to_string_lossy()),

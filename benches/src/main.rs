@@ -9,6 +9,7 @@
 //! - `api`: a master under load.
 //! - `apps`: the app scheduler.
 //! - `backups`: the downtime and the upload of a backup, against tar and rclone.
+//! - `builds`: building an image, against BuildKit.
 //! - `control_plane`: the CPU time of master and scheduler per task, against Kubernetes.
 //! - `default_app`: an app with an image on a secure cluster, against Nomad and Docker Swarm.
 //! - `deploy`: from a changed line to the first new response, against Podman and Nomad.
@@ -46,6 +47,7 @@ mod api;
 mod apps;
 mod backups;
 mod baseline;
+mod builds;
 mod conditions;
 mod control_plane;
 mod counters;
@@ -89,7 +91,7 @@ use self::scheduling::lending;
 type Bench = fn(&Sizes, &mut dyn FnMut(Measurement)) -> Result<()>;
 
 /// All benchmarks. The argument `api` selects every name that starts with `api/`.
-const BENCHES: [(&str, Bench); 64] = [
+const BENCHES: [(&str, Bench); 65] = [
     ("allocator", allocator::run),
     ("api/state", api::state),
     ("api/watchers", api::watchers),
@@ -106,6 +108,7 @@ const BENCHES: [(&str, Bench); 64] = [
     ("apps/notify", apps::notify::run),
     ("apps/volume", apps::volume::run),
     ("backups", backups::run),
+    ("builds", builds::run),
     ("control-plane", control_plane::run),
     ("default-app", default_app::run),
     ("deploy", deploy::run),

@@ -13,8 +13,8 @@ use anyhow::{Context, Result, bail};
 use serde_json::Value;
 
 use crate::packages::{
-    ALERTING, ARCHIVING, BENCHMARKS, BROWSER, CLIENTS, DOCKER, EXAMPLES, IMAGES, LIBMESOS, PODMAN,
-    POSTGRES, SLURM,
+    ALERTING, ARCHIVING, BENCHMARKS, BROWSER, BUILDS, CLIENTS, DOCKER, EXAMPLES, GO, IMAGES,
+    LIBMESOS, PODMAN, POSTGRES, SLURM,
 };
 use crate::{cargo, host, provenance, web};
 
@@ -81,6 +81,9 @@ pub fn run(options: &Options) -> Result<()> {
     }
     if runs("backups") {
         host::prepare(&[ARCHIVING])?;
+    }
+    if runs("builds") {
+        host::prepare(&[BUILDS, GO])?;
     }
     if runs("gangs") {
         host::prepare(&[SLURM])?;
