@@ -16,4 +16,5 @@ mod fixture;
 mod interruptions;
 mod limits;
 mod running_build;
+mod small_disk;
 mod tenants;

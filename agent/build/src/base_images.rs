@@ -15,6 +15,7 @@ use crate::{layout, registries};
 
 const LOGINS_FILE: &str = "/run/logins.json";
 const LAYOUT_DIR: &str = "/run/layout";
+const STRIPPED_REPOSITORY: &str = "localhost/mezzo-base";
 
 pub struct BaseImages<'a> {
     buildah: &'a Buildah,
@@ -40,21 +41,21 @@ impl<'a> BaseImages<'a> {
         Ok(LoginsHidden(()))
     }
 
-    fn find(&self, name: &str, architecture: &str) -> io::Result<Option<(Digest, Image)>> {
-        let storage = self.cache.storage();
-        let Some(id) = storage.find(name)? else { return Ok(None) };
-        let image = storage.config(id)?;
-        Ok((!self.is_refreshing && image.architecture == architecture).then_some((id, image)))
+    fn find(&self, name: &str, architecture: &str) -> io::Result<Option<Image>> {
+        let Some(id) = self.cache.find(name)? else { return Ok(None) };
+        let image = self.cache.storage().config(id)?;
+        Ok((!self.is_refreshing && image.architecture == architecture).then_some(image))
     }
 
-    fn download(&self, name: &str, architecture: &str) -> Result<(Digest, Image), BuildFailure> {
+    fn download(&self, name: &str, architecture: &str) -> Result<Image, BuildFailure> {
         println!("Pulling {name}");
         let source = format!("docker://{name}");
         let options = ["--quiet", "--retry=1", "--policy=always", "--authfile", LOGINS_FILE];
         let arguments = [&options[..], &["--arch", architecture, &source]].concat();
 
         let id = self.buildah.call_for_image("pull", &arguments)?;
-        Ok((id, self.cache.storage().config(id).map_err(io_failure("read a base image"))?))
+        self.cache.note_use(id).map_err(io_failure("write the cache"))?;
+        self.cache.storage().config(id).map_err(io_failure("read a base image"))
     }
 
     /// Returns an image with the layers of `image`, and no settings. Buildah would run the triggers
@@ -65,25 +66,23 @@ impl<'a> BaseImages<'a> {
         let id = layout::describe_stored(&storage, &bare, Path::new(LAYOUT_DIR));
         let id = id.map_err(io_failure("describe a base image"))?;
 
-        if storage.config(id).is_ok() {
-            return Ok(id);
+        // Buildah would remove an image without a name together with its last step.
+        let name = format!("{STRIPPED_REPOSITORY}:{}", id.hex());
+        if self.cache.find(&name).map_err(io_failure("read the cache"))?.is_none() {
+            self.buildah.call_for_image("pull", &["--quiet", &format!("oci:{LAYOUT_DIR}")])?;
+            self.cache.note_use(id).map_err(io_failure("write the cache"))?;
+            self.buildah.call("tag", [id.hex(), name])?;
         }
-        self.buildah.call_for_image("pull", &["--quiet", &format!("oci:{LAYOUT_DIR}")])
+        Ok(id)
     }
 }
 
 impl Registries for BaseImages<'_> {
     fn pull(&mut self, name: &str, architecture: &str) -> Result<(Digest, Image), BuildFailure> {
-        let (id, image) =
-            match self.find(name, architecture).map_err(io_failure("read the cache"))? {
-                Some(found) => found,
-                None => self.download(name, architecture)?,
-            };
-        let files = self.strip(&image)?;
-
-        for id in [id, files] {
-            self.cache.note_use(id).map_err(io_failure("write the cache"))?;
-        }
-        Ok((files, image))
+        let image = match self.find(name, architecture).map_err(io_failure("read the cache"))? {
+            Some(found) => found,
+            None => self.download(name, architecture)?,
+        };
+        Ok((self.strip(&image)?, image))
     }
 }

@@ -27,7 +27,6 @@ const DOCUMENT_MODE: u32 = 0o644;
 type Inputs = Vec<Vec<Selection>>;
 
 pub struct Builder<'a> {
-    runner: Runner<'a>,
     buildah: &'a Buildah,
     cache: &'a Cache,
     request: &'a BuildRequest,
@@ -49,7 +48,6 @@ impl<'a> Builder<'a> {
         _: LoginsHidden,
     ) -> Builder<'a> {
         Builder {
-            runner: Runner { buildah, cache, request, workspace },
             buildah,
             cache,
             request,
@@ -86,19 +84,16 @@ impl<'a> Builder<'a> {
 
         let inputs = self.read_inputs(action)?;
         let name = result_name(base, action, &inputs).map_err(step_failure)?;
-        let result = match self.cache.storage().find(&name).map_err(io_failure("read the cache"))? {
-            Some(cached) if !self.request.no_cache => {
-                println!("--> Using cache");
-                cached
-            }
-            _ => {
-                let container = self.buildah.create(base)?;
-                self.perform(action, &inputs, &container)
-                    .inspect_err(|_| self.has_containers = true)?;
-                self.buildah.commit(&container, &name)?
-            }
-        };
+        if !self.request.no_cache
+            && let Some(cached) = self.cache.find(&name).map_err(io_failure("read the cache"))?
+        {
+            println!("--> Using cache");
+            return Ok(Some(cached));
+        }
 
+        let container = self.buildah.create(base)?;
+        self.perform(action, &inputs, &container).inspect_err(|_| self.has_containers = true)?;
+        let result = self.buildah.commit(&container, &name)?;
         self.cache.note_use(result).map_err(io_failure("write the cache"))?;
         Ok(Some(result))
     }
@@ -111,7 +106,10 @@ impl<'a> Builder<'a> {
     ) -> Result<(), BuildFailure> {
         let root = self.buildah.mount(container)?;
         match action {
-            Action::Run(run) => self.runner.run(run, inputs, container, &root),
+            Action::Run(run) => {
+                let Builder { buildah, cache, request, workspace, .. } = *self;
+                Runner { buildah, cache, request, workspace }.run(run, inputs, container, &root)
+            }
             Action::Copy(copy) => self.copy(copy, inputs, &root).map_err(step_failure),
             Action::CreateDirectory { path, owner } => {
                 let owner = (!owner.is_empty()).then(|| root.owner(owner));
@@ -122,12 +120,13 @@ impl<'a> Builder<'a> {
     }
 
     fn copy(&self, copy: &Copy, inputs: &Inputs, root: &Root) -> io::Result<()> {
-        let staging = tempfile::tempdir_in(self.workspace)?;
-        let empty = Root::new(staging.path().to_owned());
+        // With `--link`, the files must not depend on those of the image.
+        let staging = copy.is_linked.then(|| tempfile::tempdir_in(self.workspace)).transpose()?;
+        let empty = staging.as_ref().map(|directory| Root::new(directory.path().to_owned()));
         let writer = Writer {
             owner: copy.owner.as_ref().map(|owner| root.owner(owner)),
             mode: copy.mode.as_ref(),
-            ..Writer::new(if copy.is_linked { &empty } else { root })
+            ..Writer::new(empty.as_ref().unwrap_or(root))
         };
 
         for (input, selections) in copy.inputs.iter().zip(inputs) {
@@ -141,8 +140,8 @@ impl<'a> Builder<'a> {
             }
         }
 
-        if copy.is_linked {
-            let layer = Selection::read(&empty, Path::new("/"), &Filter::default())?;
+        if let Some(linked) = &empty {
+            let layer = Selection::read(linked, Path::new("/"), &Filter::default())?;
             Writer { replaces: true, ..Writer::new(root) }.copy(&layer, "/")?;
         }
         Ok(())

@@ -2,9 +2,9 @@
 //!
 //! | Path | Content |
 //! |---|---|
-//! | `lock` | Each build holds a shared lock. Nothing is removed without the exclusive lock |
+//! | `lock` | Each build holds a shared lock. Without the exclusive lock, only unused results are removed |
 //! | `verified` | The id of the boot in which the layers were last verified |
-//! | `storage/` | Buildah's [`Storage`] |
+//! | `storage/` | Buildah's [`Storage`]. A build holds a shared lock on the directory of each image that it uses |
 //! | `layers/`, `layer-links/` | The compressed [`Layers`] |
 //! | `mounts/` | The directories of `RUN --mount=type=cache` |
 //! | `workspaces/` | The contexts and the temporary files of each build |
@@ -18,11 +18,12 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use mezzo_types::format_size;
+use parking_lot::Mutex;
 use tempfile::TempDir;
 
 use crate::digest::Digest;
 use crate::layers::Layers;
-use crate::storage::Storage;
+use crate::storage::{Layer, Storage, StoredImage};
 
 const LOCK_FILE: &str = "lock";
 const VERIFIED_FILE: &str = "verified";
@@ -32,8 +33,6 @@ const WORKSPACES_DIR: &str = "workspaces";
 
 /// Maximum number of cached steps. Buildah reads the list of all steps for each call.
 const IMAGES_MAX: usize = 512;
-/// By default, a cache may have this fraction of its disk.
-const DISK_SHARE_DIVISOR: u64 = 5;
 /// The unit of `st_blocks`.
 const BLOCK_BYTES: u64 = 512;
 
@@ -49,17 +48,26 @@ pub struct Cache {
     boot_id: String,
     /// The time of use for all images of this build, so that none is older than its children.
     opened: SystemTime,
+    /// The locks of these images.
+    used: Mutex<Vec<File>>,
 }
 
 impl Cache {
-    /// Returns the default size of a cache in `directory`.
-    pub fn default_bytes_max(directory: &Path) -> io::Result<u64> {
-        let disk = nix::sys::statvfs::statvfs(directory)?;
-        Ok(disk.blocks() * disk.fragment_size() / DISK_SHARE_DIVISOR)
+    pub fn new(directory: &Path, bytes_max: u64, boot_id: String) -> Cache {
+        let directory = directory.to_owned();
+        Cache { directory, bytes_max, boot_id, opened: SystemTime::now(), used: Mutex::default() }
     }
 
-    pub fn new(directory: &Path, bytes_max: u64, boot_id: String) -> Cache {
-        Cache { directory: directory.to_owned(), bytes_max, boot_id, opened: SystemTime::now() }
+    /// Lowers the size above which [`lock`](Self::lock) shrinks the cache.
+    pub fn limit(&mut self, bytes_max: u64) {
+        self.bytes_max = self.bytes_max.min(bytes_max);
+    }
+
+    pub fn bytes(&self) -> io::Result<u64> {
+        let layers = self.storage().layers()?;
+        let sizes = layers.iter().map(|layer| layer.diff_size);
+        let other_sizes = [self.layers().bytes_of(&layers), tree_bytes(self.mounts_dir())];
+        Ok(sizes.chain(other_sizes).fold(0, u64::saturating_add))
     }
 
     pub fn storage(&self) -> Storage {
@@ -103,9 +111,53 @@ impl Cache {
         tempfile::tempdir_in(parent)
     }
 
-    /// Records that this build has used an image. The least recently used images go first.
+    /// Returns the image with this name, and [protects](Self::note_use) it.
+    pub fn find(&self, name: &str) -> io::Result<Option<Digest>> {
+        let Some(image) = self.storage().find(name)? else { return Ok(None) };
+        match self.note_use(image) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+            noted => noted.map(|()| Some(image)),
+        }
+    }
+
+    /// Protects an image until the end of this build. The least recently used images go first.
+    /// Fails with [`ErrorKind::NotFound`] if the image has just given way.
     pub fn note_use(&self, image: Digest) -> io::Result<()> {
-        File::open(self.storage().image_dir(image))?.set_modified(self.opened)
+        let path = self.storage().image_dir(image);
+        let directory = File::open(&path)?;
+        directory.lock_shared()?;
+        path.metadata()?;
+
+        directory.set_modified(self.opened)?;
+        self.used.lock().push(directory);
+        Ok(())
+    }
+
+    /// Frees about `bytes` during a build, by removing the oldest results that no build uses.
+    pub fn give_way(&self, remover: &impl ImageRemover, mut bytes: u64) -> io::Result<()> {
+        let storage = self.storage();
+        let layers = storage.layers()?;
+
+        let mut locks = Vec::new();
+        let mut unused = Vec::new();
+        for image in self.images_by_last_use()?.iter().rev() {
+            // A newer image may be a result that its build is about to lock.
+            let directory = File::open(storage.image_dir(image.id))?;
+            if directory.metadata()?.modified()? >= self.opened || bytes == 0 {
+                break;
+            }
+            if directory.try_lock().is_ok() {
+                let top = layers.iter().find(|layer| Some(layer.id) == image.layer);
+                bytes = bytes.saturating_sub(top.map_or(0, |layer| self.bytes_of(layer)));
+                locks.push(directory);
+                unused.push(image.id);
+            }
+        }
+
+        if !unused.is_empty() {
+            remover.remove_images(&unused)?;
+        }
+        self.layers().retain(&storage.layers()?, SystemTime::now())
     }
 
     /// Makes the next build verify the layers.
@@ -126,7 +178,7 @@ impl Cache {
 
         if !self.shrink(remover).unwrap_or(false) {
             let size = format_size(self.bytes_max);
-            println!("Clearing the build cache, which exceeds {size} (agent: --build-cache-size)");
+            println!("Clearing the build cache, for which the agent has only {size}");
             self.clear()?;
         }
 
@@ -155,10 +207,7 @@ impl Cache {
     /// leaves room for further steps, so that not each build has to shrink the cache.
     fn old_results(&self) -> io::Result<Vec<Digest>> {
         let storage = self.storage();
-        let mut images = storage.images()?;
-        images.sort_by_cached_key(|image| {
-            Reverse(storage.image_dir(image.id).metadata().and_then(|dir| dir.modified()).ok())
-        });
+        let images = self.images_by_last_use()?;
 
         let layers = storage.layers()?;
         let mut uncounted = BTreeMap::from_iter(layers.iter().map(|layer| (layer.id, layer)));
@@ -168,7 +217,7 @@ impl Cache {
         for image in images.iter().take(IMAGES_MAX / 4 * 3) {
             let mut next = image.layer;
             while let Some(layer) = next.and_then(|id| uncounted.remove(&id)) {
-                bytes += layer.diff_size + self.layers().bytes_of(std::slice::from_ref(layer));
+                bytes += self.bytes_of(layer);
                 next = layer.parent;
             }
             if bytes > self.bytes_max / 4 * 3 {
@@ -177,6 +226,20 @@ impl Cache {
             kept += 1;
         }
         Ok(images[kept..].iter().rev().map(|image| image.id).collect())
+    }
+
+    /// Returns the most recently used image first, and each image before its children.
+    fn images_by_last_use(&self) -> io::Result<Vec<StoredImage>> {
+        let storage = self.storage();
+        let mut images = storage.images()?;
+        images.sort_by_cached_key(|image| {
+            Reverse(storage.image_dir(image.id).metadata().and_then(|dir| dir.modified()).ok())
+        });
+        Ok(images)
+    }
+
+    fn bytes_of(&self, layer: &Layer) -> u64 {
+        layer.diff_size + self.layers().bytes_of(std::slice::from_ref(layer))
     }
 
     /// Empties the cache. If the build is killed meanwhile, the next build removes the remaining
@@ -196,13 +259,7 @@ impl Cache {
     }
 
     fn is_too_large(&self) -> io::Result<bool> {
-        let storage = self.storage();
-        let layers = storage.layers()?;
-
-        let sizes = layers.iter().map(|layer| layer.diff_size);
-        let other_sizes = [self.layers().bytes_of(&layers), tree_bytes(self.mounts_dir())];
-        let bytes = sizes.chain(other_sizes).fold(0, u64::saturating_add);
-        Ok(bytes > self.bytes_max || storage.images()?.len() > IMAGES_MAX)
+        Ok(self.bytes()? > self.bytes_max || self.storage().images()?.len() > IMAGES_MAX)
     }
 }
 
@@ -321,6 +378,33 @@ mod tests {
 
         assert_eq!(requests.0.into_inner(), ["ver2", "ver3", "ver4"].map(id_of));
         assert!(!cache.storage().directory().exists());
+    }
+
+    #[test]
+    fn running_build_gives_up_only_the_oldest_results_that_no_build_uses() {
+        let directory = tempfile::tempdir().unwrap();
+        let build_at = |seconds| Cache {
+            opened: SystemTime::UNIX_EPOCH + std::time::Duration::from_secs(seconds),
+            ..Cache::new(directory.path(), 0, String::new())
+        };
+        let versions = ["ver1", "ver2", "ver3", "ver4", "ver5"];
+        let mut builds = Vec::from_iter((1..=5).map(build_at));
+        for (build, version) in builds.iter().zip(versions) {
+            add_image(&build.storage(), version, None);
+            build.note_use(id_of(version)).unwrap();
+        }
+        // The second build still runs.
+        builds.drain(2..);
+        builds.remove(0);
+
+        let removed = |bytes| {
+            let requests = Requests::default();
+            build_at(5).give_way(&requests, bytes).unwrap();
+            requests.0.into_inner()
+        };
+
+        assert_eq!(removed(5), ["ver1", "ver3"].map(id_of));
+        assert_eq!(removed(u64::MAX), ["ver1", "ver3", "ver4"].map(id_of));
     }
 
     #[test]

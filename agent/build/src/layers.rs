@@ -75,7 +75,7 @@ impl Layers {
         files.map(|file| file.len()).sum()
     }
 
-    /// Removes the files that neither `layers` nor a recent build need. No build may run.
+    /// Removes the files that neither `layers` nor a recent build need.
     pub fn retain(&self, layers: &[Layer], now: SystemTime) -> io::Result<()> {
         let links = layers.iter().filter_map(|layer| layer.diff_digest);
         let needed: BTreeSet<PathBuf> =

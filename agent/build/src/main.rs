@@ -2,7 +2,8 @@
 //! its input and its output.
 //!
 //! - `input` receives the request and the contexts.
-//! - `cache` shares the role's cache with other builds, and keeps it small and intact.
+//! - `cache` shares the role's cache with other builds, and keeps it small and intact. `disk`
+//!   says when the cache must give way.
 //! - `dockerfile` turns the Dockerfile into a `plan` and the configuration of the `image`, while
 //!   `base_images` pulls the images that it names. `registries` writes the settings for that.
 //! - `builder` carries out the plan, one container of `buildah` for each step. `files` copies into
@@ -19,6 +20,7 @@ mod builder;
 mod cache;
 mod diagnosis;
 mod digest;
+mod disk;
 mod dockerfile;
 mod files;
 mod image;
@@ -48,6 +50,7 @@ use crate::buildah::{Buildah, mount_tmpfs};
 use crate::builder::Builder;
 use crate::cache::Cache;
 use crate::diagnosis::io_failure;
+use crate::disk::Disk;
 use crate::image::Image;
 use crate::plan::Plan;
 
@@ -96,8 +99,12 @@ fn run(sandbox: &Path, settings: &[u8]) -> Result<(), BuildFailure> {
 
     let boot_id = fs::read_to_string(BOOT_ID_PATH).map_err(io_failure("read the boot id"))?;
     let directory = Path::new(BuildTask::CACHE_PATH);
-    let share = Cache::default_bytes_max(directory).map_err(io_failure("open the cache"))?;
-    let cache = Cache::new(directory, settings.cache_bytes_max.unwrap_or(share), boot_id);
+    let disk = Disk::of(directory, &settings).map_err(io_failure("open the cache"))?;
+    let mut cache = Cache::new(directory, disk.cache_bytes_max, boot_id);
+    if let Some(bytes_max) = disk.tighter_limit(|| cache.bytes().unwrap_or(0)) {
+        cache.limit(bytes_max);
+    }
+
     let mut buildah =
         Buildah::prepare(&settings, cache.storage()).map_err(io_failure("prepare Buildah"))?;
     let _lock = cache.lock(&buildah).map_err(io_failure("open the cache"))?;
@@ -108,12 +115,16 @@ fn run(sandbox: &Path, settings: &[u8]) -> Result<(), BuildFailure> {
         .map_err(io_failure("prepare Buildah"))?;
     buildah.use_temporary_dir(workspace.path());
 
-    input::unpack_contexts(stdin, workspace.path())?;
-    let image = build(&request, &settings, &buildah, &cache, workspace.path())?;
+    // If the cache cannot give way, the build may still fit.
+    let free = |bytes| drop(cache.give_way(&buildah, bytes));
+    disk.watch(free, || {
+        input::unpack_contexts(stdin, workspace.path())?;
+        let image = build(&request, &settings, &buildah, &cache, workspace.path())?;
 
-    let layout_dir = sandbox.join(BuildTask::LAYOUT_DIR);
-    let exported = layout::export(&cache, &image, request.no_cache, &layout_dir);
-    exported.inspect_err(|_| cache.distrust()).map_err(io_failure("export the image"))
+        let layout_dir = sandbox.join(BuildTask::LAYOUT_DIR);
+        let exported = layout::export(&cache, &image, request.no_cache, &layout_dir);
+        exported.inspect_err(|_| cache.distrust()).map_err(io_failure("export the image"))
+    })
 }
 
 /// Builds the contexts in `workspace`. The layers of the result are in the cache's storage.

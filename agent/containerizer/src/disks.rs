@@ -10,6 +10,7 @@
 //! - `breach`, `overfill`: the end of a container that exceeds a limit, and the next starts on a
 //!   full volume;
 //! - `eviction`, `cleanup`: keep the agent's reserve free;
+//! - `occupancy`, `lack_of_room`: tell users who takes the space;
 //! - `isolator`: the connection to the life cycle of containers.
 //!
 //! A task can delay system calls on its files for hours, so no lock is held while such files are
@@ -22,9 +23,11 @@ mod deleted;
 mod eviction;
 mod handle;
 mod isolator;
+mod lack_of_room;
 mod logs;
 mod marker;
 mod monitor;
+mod occupancy;
 mod options;
 mod overdraft;
 mod overfill;
@@ -35,6 +38,7 @@ mod volume_table;
 
 pub(crate) use eviction::keep_reserve;
 pub use handle::{DiskUsage, Disks};
+pub(crate) use lack_of_room::report_lack_of_room;
 pub use mezzo_agent_disk::Reserve;
 pub(crate) use monitor::monitor;
 pub use options::DiskOptions;

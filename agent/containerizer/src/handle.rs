@@ -155,6 +155,11 @@ impl Containerizer {
         self.spawn(crate::etc_mounts::keep(Arc::clone(&self.shared)));
         self.spawn(crate::memory_guard::watch(Arc::clone(&self.shared)));
         self.spawn(disks::monitor(Arc::clone(self.disks())));
+        self.spawn(disks::report_lack_of_room(
+            Arc::clone(self.disks()),
+            self.images().clone(),
+            self.shared.problems.clone(),
+        ));
         self.spawn(disks::keep_reserve(
             Arc::clone(self.disks()),
             self.sandboxes().clone(),

@@ -19,29 +19,42 @@ pub const RELEASE_TIME: Duration = Duration::from_secs(5);
 const NEGLIGIBLE_AMOUNTS_MAX: u64 = 16;
 
 /// Data that can be deleted without harm to a running container.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Cleanup {
-    /// Images and cached files that were not used recently.
-    OldImages,
     /// Build caches that no build uses. They have the files of a build that has filled the disk.
     BuildCaches,
+    /// Images and cached files that were not used recently.
+    OldImages,
+    /// The built images that only old releases need.
+    OldReleases,
+    /// The unused steps in the cache of a running build, which only that build can remove.
+    CachedSteps,
     /// Sandboxes of ended containers.
     Sandboxes,
     /// Older output of running containers.
     Logs,
-    /// The other unused images and cached files, which a restart may need soon.
+    /// The other unused images and cached files, which a job or a restart may need soon.
     RecentImages,
 }
 
 impl Cleanup {
     /// All kinds of data, cheapest first.
-    pub const ORDER: [Cleanup; 5] = [
-        Cleanup::OldImages,
+    pub const ORDER: [Cleanup; 7] = [
         Cleanup::BuildCaches,
+        Cleanup::OldImages,
+        Cleanup::OldReleases,
+        Cleanup::CachedSteps,
         Cleanup::Sandboxes,
         Cleanup::Logs,
         Cleanup::RecentImages,
     ];
+
+    /// Returns whether the deletion goes on, although the last step has not gained on the writers.
+    /// Data that can be made again gives way to them for as long as the disk can afford that race.
+    pub fn outlasts(self, shortage: &Shortage) -> bool {
+        matches!(self, Cleanup::BuildCaches | Cleanup::OldImages | Cleanup::OldReleases)
+            && !shortage.is_critical()
+    }
 }
 
 /// The way in which a container is being ended.

@@ -2,6 +2,7 @@
 
 use std::env::consts::ARCH;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use mezzo_access::Identity;
@@ -46,8 +47,8 @@ pub struct ImagesConfig {
     /// Free space below which the agent refuses tasks. Built images leave it free, because nothing
     /// could collect them to end that refusal.
     pub disk_reserve_bytes: u64,
-    /// Data besides images to delete if an image does not fit. It goes before recently used images.
-    pub space_source: Option<SpaceSource>,
+    /// The owner of the other data on the disk, which gives way if an image does not fit.
+    pub space_source: Option<Arc<dyn SpaceSource>>,
     /// Time after their last use at which images and cached files are removed, even if the disk has
     /// room.
     pub max_age: Duration,

@@ -5,6 +5,7 @@ use std::fmt;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
+use std::time::Instant;
 
 use mezzo_permits::NestedPermits;
 use mezzo_types::top_level_role;
@@ -20,7 +21,7 @@ use crate::reference::{Location, Reference};
 use crate::registry::{RESOLVE_WAIT, resolve};
 use crate::store::{
     Access, CacheError, CachedFile, ImageStore, ImageSummary, LAYERS_DIR, PruneSummary, Reader,
-    Recent, RemoveError, StoreError,
+    Recent, RemoveError, StoreError, StoreUsage,
 };
 use crate::sync::{blocking, with_permit};
 
@@ -212,6 +213,22 @@ impl Images {
     /// Returns the approximate size of the removed data. Logs failures.
     pub fn reclaim(&self, bytes: u64, recent: Recent) -> u64 {
         self.existing_store().ok().flatten().map_or(0, |store| store.reclaim(bytes, recent))
+    }
+
+    /// Removes the oldest built image that is [expendable](crate::KeptImages::set_expendable).
+    /// Returns false if there is no such image. Logs failures.
+    pub fn remove_old_release(&self) -> bool {
+        self.0.store.get().is_some_and(|store| store.remove_old_release())
+    }
+
+    /// Returns the disk space of the store, which is zero if the store was never opened.
+    pub fn usage(&self) -> StoreUsage {
+        self.0.store.get().map(|store| store.usage()).unwrap_or_default()
+    }
+
+    /// Returns the time at which the agent has last kept a built image.
+    pub fn kept_at(&self) -> Option<Instant> {
+        self.0.store.get()?.kept.kept_at()
     }
 
     /// Returns the cached file of `key`. If there is none, calls `fill` to write it. Other callers

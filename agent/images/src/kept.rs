@@ -1,7 +1,7 @@
 //! The built images that an agent keeps for the cluster.
 //!
 //! The layer store is a cache, and deletes blobs after unpacking them. A kept image may be the
-//! last copy in the cluster, so it stays as blobs until it is removed by name.
+//! last copy in the cluster, so it stays as blobs until it is removed by name, or is `expendable`.
 //!
 //! - On the disk: `blobs` (the files), `store` (the records), `intake` (an image on its way in).
 //! - Descriptions: `documents` (manifest and configuration), `image` (the record).
@@ -9,6 +9,7 @@
 mod blobs;
 mod documents;
 mod error;
+mod expendable;
 mod image;
 mod intake;
 mod layout;
@@ -148,6 +149,25 @@ impl KeptImages {
         }
     }
 
+    /// Lets other work take the space of `images`, in this order, for
+    /// [a short time](mezzo_builds::EXPENDABLE_LEASE). Returns whether all of them are still kept.
+    ///
+    /// # Errors
+    /// Fails if an existing store cannot be opened.
+    pub fn set_expendable(&self, images: Vec<BuiltImage>) -> Result<bool, StoreError> {
+        match self.images.existing_store()? {
+            Some(store) => Ok(store.kept.set_expendable(images)),
+            None => Ok(images.is_empty()),
+        }
+    }
+
+    /// Returns the size of the file system that has the images, or would get them.
+    pub fn disk_bytes(&self) -> u64 {
+        let mut directories = self.images.config().directory.ancestors();
+        let disk = directories.find_map(|directory| rustix::fs::statvfs(directory).ok());
+        disk.map_or(0, |disk| disk.f_blocks.saturating_mul(disk.f_frsize))
+    }
+
     /// Opens a kept blob at `offset`, for another agent. Returns `None` if the blob is not kept.
     ///
     /// # Errors
@@ -175,10 +195,14 @@ fn keep_layout(
         return Err(KeepError::TooLarge { size_bytes, max_bytes: *max_bytes });
     }
 
+    // The build's cache has the layers, and may have to give way to them.
+    let layers = documents.layers();
+    let files = Vec::from_iter(layers.iter().map(|layer| layout::open_blob(layout, layer.digest)));
+
     let intake = Intake::begin(store, image, &documents)?;
-    for layer in documents.layers() {
+    for (layer, file) in layers.iter().zip(files) {
         if intake.lacks(layer.digest, layer.size)? {
-            intake.add(layer, layout::open_blob(layout, layer.digest)?)?;
+            intake.add(layer, file?)?;
         }
     }
     intake.commit()

@@ -82,7 +82,7 @@ pub use reference::{Reference, ReferenceError};
 pub use registry::{CredentialsError, HolderError, HostsError, RegistryError, RegistryFault};
 pub use store::{
     CacheError, CachedFile, ImageSummary, PruneSummary, Recent, RemoveError, SpaceSource,
-    StoreError,
+    StoreError, StoreUsage,
 };
 pub use unpack::{
     DirectoryCopy, Entry as TarEntry, Kind as TarEntryKind, TarReader, UnpackError, UnpackLimits,

@@ -190,6 +190,7 @@ impl Pull {
             directory: self.config.directory.clone(),
             download_bytes: plan.missing_bytes(&self.store),
             available_bytes: self.store.space()?.usable(),
+            advice: self.store.report_lack_of_room(),
         })
     }
 

@@ -23,9 +23,11 @@ mod records;
 mod recovery;
 mod removal;
 mod retention;
+mod room;
 mod space_guard;
 mod space_source;
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
@@ -43,7 +45,7 @@ pub(crate) use layers::Layer;
 pub(crate) use paths::{KEPT_DIR, LAYERS_DIR, Space, delete, list_directory, sync_directory};
 pub use retention::Recent;
 pub(crate) use space_guard::SpaceGuard;
-pub use space_source::SpaceSource;
+pub use space_source::{SpaceSource, StoreUsage};
 
 use crate::kept::KeptStore;
 use crate::reference::Reference;
@@ -70,7 +72,7 @@ pub(crate) struct ImageStore {
     retention: Retention,
     /// See [`ImagesConfig::disk_reserve_bytes`](crate::ImagesConfig::disk_reserve_bytes).
     disk_reserve_bytes: u64,
-    space_source: Option<SpaceSource>,
+    space_source: Option<Arc<dyn SpaceSource>>,
     opened_at: Instant,
     excluded: Vec<Reference>,
 }

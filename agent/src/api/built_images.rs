@@ -5,10 +5,11 @@ use std::io::ErrorKind;
 use mezzo_access::{AuditGuard, Caller, SchedulerKind};
 use mezzo_agent_images::{HolderError, KeepError, KeepRequest, KeptImage, KeptImages, PullError};
 use mezzo_authorization::Action;
-use mezzo_builds::BuiltImage;
+use mezzo_builds::{BuiltImage, EXPENDABLE_IMAGES_MAX};
 use mezzo_proto::v1::agent::{
     self as wire, CopyImageRequest, KeepImageRequest, KeptBlob, ListKeptImagesRequest,
-    ListKeptImagesResponse, RemoveKeptImageRequest, RemoveKeptImageResponse, built_images_server,
+    ListKeptImagesResponse, RemoveKeptImageRequest, RemoveKeptImageResponse,
+    SetExpendableImagesRequest, SetExpendableImagesResponse, built_images_server,
 };
 use mezzo_telemetry::chain;
 use mezzo_types::{FrameworkId, IMAGE_HOLDERS_MAX, TaskId};
@@ -18,6 +19,9 @@ use tonic::{Request, Response, Status};
 use super::files::{FileError, Files};
 use super::operator_grpc::{file_error_status, http_error_status};
 use super::sandbox_layout::SandboxLayout;
+
+/// Maximum size of a request. The largest request lists expendable images.
+pub(super) const REQUEST_BYTES_MAX: usize = EXPENDABLE_IMAGES_MAX << 10;
 
 #[derive(Debug)]
 pub(super) struct Api {
@@ -128,9 +132,24 @@ impl built_images_server::BuiltImages for Api {
         authorize(&Caller::of(request.extensions()))?;
 
         let kept = self.kept.clone();
-        let images = spawn_blocking(move || kept.list()).await.map_err(internal)?;
+        let listing = spawn_blocking(move || (kept.list(), kept.disk_bytes()));
+        let (images, disk_bytes) = listing.await.map_err(internal)?;
         let images = images.map_err(internal)?.iter().map(to_wire).collect();
-        Ok(Response::new(ListKeptImagesResponse { images }))
+        Ok(Response::new(ListKeptImagesResponse { images, disk_bytes }))
+    }
+
+    async fn set_expendable(
+        &self,
+        request: Request<SetExpendableImagesRequest>,
+    ) -> Result<Response<SetExpendableImagesResponse>, Status> {
+        authorize(&Caller::of(request.extensions()))?;
+        let names = request.into_inner().images;
+        let images = names.iter().map(|name| parse(name)).collect::<Result<_, _>>()?;
+
+        let kept = self.kept.clone();
+        let keeps_all = spawn_blocking(move || kept.set_expendable(images)).await;
+        let keeps_all = keeps_all.map_err(internal)?.map_err(internal)?;
+        Ok(Response::new(SetExpendableImagesResponse { keeps_all }))
     }
 }
 

@@ -81,7 +81,7 @@ pub(crate) async fn router(context: Context) -> Result<axum::Router, RoutesError
 
     let mut routes = tonic::service::Routes::new(operator)
         .add_service(images)
-        .add_service(built_images.max_decoding_message_size(SMALL_MESSAGE_BYTES))
+        .add_service(built_images.max_decoding_message_size(built_images::REQUEST_BYTES_MAX))
         .add_service(logs)
         .add_service(executor)
         .add_service(reflection)

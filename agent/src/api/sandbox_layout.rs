@@ -3,6 +3,7 @@
 use std::fs::File;
 use std::io::{self, ErrorKind};
 use std::path::Path;
+use std::time::UNIX_EPOCH;
 
 use mezzo_agent_containerizer::sandbox::beneath::{SandboxPathError, is_beneath, open_beneath};
 use mezzo_agent_containerizer::volumes::named_path;
@@ -52,7 +53,10 @@ impl Layout for SandboxLayout {
             Err(error) if error.kind() == ErrorKind::NotFound => {
                 let work_dir = &self.files.work_dir;
                 let cache = named_path(work_dir, &self.task.role, BuildTask::CACHE_VOLUME);
-                open_regular_file(&cache, &format!("{}/{hex}", BuildTask::LAYERS_DIR))
+                let layer = open_regular_file(&cache, &format!("{}/{hex}", BuildTask::LAYERS_DIR))?;
+                // The next build may remove the file now. After a failure, it stays a little longer.
+                let _ = layer.set_modified(UNIX_EPOCH);
+                Ok(layer)
             }
             opened => opened,
         }

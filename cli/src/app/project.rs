@@ -104,9 +104,15 @@ pub(super) fn versions(client: &Client, project: &Project) -> Result<(), Failure
     show::print(client, &project.releases, &text)
 }
 
+/// Returns the cell of the column `IMAGE`, which appears only if an image is gone.
+pub(super) fn image_cell(is_gone: bool) -> String {
+    if is_gone { "gone".to_owned() } else { String::new() }
+}
+
 impl Row for Release {
     const HEADINGS: &'static [&'static str] =
-        &["RELEASE", "CREATED", "AUTHOR", "OUTCOME", "CHANGES", "MESSAGE"];
+        &["RELEASE", "CREATED", "AUTHOR", "OUTCOME", "IMAGE", "CHANGES", "MESSAGE"];
+    const OPTIONAL_HEADINGS: &'static [&'static str] = &["IMAGE"];
 
     fn cells(&self) -> Vec<String> {
         let apps = self.apps.iter().map(|(id, app)| {
@@ -126,6 +132,7 @@ impl Row for Release {
             relative(self.time),
             or_dash(self.author.clone()),
             word(self.outcome),
+            image_cell(self.image_gone),
             output::truncated(&changes, TEXT_CHARS_MAX),
             output::truncated(subject.unwrap_or("-"), TEXT_CHARS_MAX),
         ]

@@ -26,12 +26,14 @@ struct VersionRow {
     release: Option<u64>,
     author: Option<String>,
     outcome: Option<Outcome>,
+    /// True if no agent keeps a built image of the version.
+    image_gone: bool,
 }
 
 impl Row for VersionRow {
     const HEADINGS: &'static [&'static str] =
-        &["VERSION", "CREATED", "INSTANCES", "RELEASE", "AUTHOR", "OUTCOME", "CHANGES"];
-    const OPTIONAL_HEADINGS: &'static [&'static str] = &["RELEASE", "AUTHOR", "OUTCOME"];
+        &["VERSION", "CREATED", "INSTANCES", "RELEASE", "AUTHOR", "OUTCOME", "IMAGE", "CHANGES"];
+    const OPTIONAL_HEADINGS: &'static [&'static str] = &["RELEASE", "AUTHOR", "OUTCOME", "IMAGE"];
 
     fn cells(&self) -> Vec<String> {
         let changes = output::truncated(&or_dash(self.changes.clone()), CHANGES_CHARS_MAX);
@@ -42,6 +44,7 @@ impl Row for VersionRow {
             self.release.map(|number| number.to_string()).unwrap_or_default(),
             self.author.clone().unwrap_or_default(),
             self.outcome.map(word).unwrap_or_default(),
+            project::image_cell(self.image_gone),
             changes,
         ]
     }
@@ -60,7 +63,9 @@ pub(super) async fn list(client: &Client, id: &PathId, flags: &ValueFlags) -> Re
     }
 
     let mut rows = Vec::new();
-    for (index, (app, Version { failed, .. })) in history.iter().zip(&versions).enumerate() {
+    for (index, (app, Version { failed, image_gone, .. })) in
+        history.iter().zip(&versions).enumerate()
+    {
         let changes = match history.get(index + 1) {
             Some(old) => Some(changes_since(client, app, old.version, flags).await?),
             None => None,
@@ -73,6 +78,7 @@ pub(super) async fn list(client: &Client, id: &PathId, flags: &ValueFlags) -> Re
             release: release.map(|release| release.number),
             author: release.and_then(|release| release.author.clone()),
             outcome: release.map(|release| release.outcome).or(failed.then_some(Outcome::Failed)),
+            image_gone: *image_gone,
         });
     }
     output::print(client.global.output, &rows)

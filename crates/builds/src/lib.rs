@@ -6,6 +6,7 @@
 
 mod build;
 mod built_image;
+mod disk;
 mod ignore_file;
 mod outcome;
 mod request;
@@ -14,6 +15,7 @@ mod task;
 
 pub use build::{Build, Dockerfile, NamedContext, SecretSource};
 pub use built_image::{BuiltImage, BuiltImageError};
+pub use disk::{EXPENDABLE_IMAGES_MAX, EXPENDABLE_LEASE, cache_share, image_share, working_room};
 pub use ignore_file::{Glob, IgnoreFile, PatternError, Verdict};
 pub use outcome::{BuildFailure, FailureKind, Outcome};
 pub use request::{BuildRequest, BuildSecret};

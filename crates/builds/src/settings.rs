@@ -11,6 +11,8 @@ pub struct BuilderSettings {
     pub architecture: String,
     /// The size above which a build shrinks the role's cache. The default is a share of the disk.
     pub cache_bytes_max: Option<u64>,
+    /// The free space below which the agent stops a build.
+    pub disk_reserve_bytes: u64,
     /// The `HOST[:PORT]` of the registry for names without a host.
     pub default_registry: String,
     /// The default registry, Docker Hub, and the registries for which the agent has settings.

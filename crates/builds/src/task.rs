@@ -59,7 +59,8 @@ impl BuildTask {
     /// The directory of the cache volume with the layout's layers, each named by the hexadecimal
     /// digits of its SHA-256 hash.
     pub const LAYERS_DIR: &str = "layers";
-    /// Time after a build in which its layers should stay, because the agent may be reading them.
+    /// Time after a build in which its layers should stay, because the agent may need them. The
+    /// agent ends this time for each layer that it opens, by giving the file an old date.
     pub const HANDOVER_TIME: Duration = Duration::from_secs(600);
 
     /// Returns the directory of the archive for an index of

@@ -10,7 +10,7 @@ use mezzo_proto::v1::agent_problem::Kind;
 use crate::{CLUSTER_NETWORK, NetworkMode};
 
 /// Limits on the problems of one agent, which the master keeps in memory and sends to schedulers.
-const PROBLEMS_MAX: usize = 6;
+const PROBLEMS_MAX: usize = 7;
 const MESSAGE_BYTES_MAX: usize = 1024;
 const NETWORK_BYTES_MAX: usize = 64;
 
@@ -30,6 +30,8 @@ pub enum ProblemKind {
     UnprotectedPorts,
     /// The machine is short of memory, and tasks use more than they have requested.
     Memory,
+    /// A build or a pull has failed for lack of disk space. Smaller work may still fit.
+    NoRoom,
 }
 
 impl ProblemKind {
@@ -39,7 +41,9 @@ impl ProblemKind {
             Self::Disk | Self::FullDisk => true,
             Self::Network(name) if name == CLUSTER_NETWORK => network.joins_cluster(),
             Self::Network(name) => network.networks().iter().any(|joined| joined.name == *name),
-            Self::DegradedNetwork(_) | Self::UnprotectedPorts | Self::Memory => false,
+            Self::DegradedNetwork(_) | Self::UnprotectedPorts | Self::Memory | Self::NoRoom => {
+                false
+            }
         }
     }
 }
@@ -53,6 +57,7 @@ impl fmt::Display for ProblemKind {
             Self::DegradedNetwork(name) => write!(f, "the network '{name}' is degraded"),
             Self::UnprotectedPorts => write!(f, "the offered ports are not protected"),
             Self::Memory => write!(f, "memory is short"),
+            Self::NoRoom => write!(f, "an image has not fit on the disk"),
         }
     }
 }
@@ -76,6 +81,7 @@ impl AgentProblems {
                 Kind::DegradedNetwork => ProblemKind::DegradedNetwork(network),
                 Kind::UnprotectedPorts => ProblemKind::UnprotectedPorts,
                 Kind::Memory => ProblemKind::Memory,
+                Kind::NoRoom => ProblemKind::NoRoom,
             };
             problems.set(kind, Some(&printable(problem.message(), MESSAGE_BYTES_MAX)));
         }
@@ -92,6 +98,7 @@ impl AgentProblems {
                 ProblemKind::DegradedNetwork(name) => (Kind::DegradedNetwork, Some(name.clone())),
                 ProblemKind::UnprotectedPorts => (Kind::UnprotectedPorts, None),
                 ProblemKind::Memory => (Kind::Memory, None),
+                ProblemKind::NoRoom => (Kind::NoRoom, None),
             };
             v1::AgentProblem { kind: Some(kind as i32), network, message: Some(message.to_owned()) }
         });

@@ -107,10 +107,10 @@ pub struct Flags {
     pub gang_reserve_for: Duration,
 
     /// Maximum size of the built images of a top-level role and its sub-roles. A layer that several
-    /// images share counts once, and copies do not count.
-    #[arg(long, value_name = "SIZE", default_value = "20GB", value_parser = parse_size)]
+    /// images share counts once, and copies do not count [default: half of the agents' disks]
+    #[arg(long, value_name = "SIZE", value_parser = parse_size)]
     #[arg(help_heading = "Apps")]
-    pub image_storage_per_role: u64,
+    pub image_storage_per_role: Option<u64>,
 
     #[command(flatten)]
     pub shell: mezzo_scheduler_shell::Flags,

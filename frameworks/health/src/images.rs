@@ -113,9 +113,10 @@ fn active_copies(image: &KeptImage) -> usize {
 
 fn room_finding(usages: &[ImageUsage]) -> Option<Finding> {
     let mut roles = Vec::new();
-    for ImageUsage { role, bytes: used, bytes_max } in usages {
-        if u128::from(*used) * 100 >= u128::from(*bytes_max) * FULL_PERCENT {
-            roles.push(format!("{role} ({} of {})", bytes(*used), bytes(*bytes_max)));
+    for ImageUsage { role, bytes: used, bytes_max, expendable_bytes } in usages {
+        let needed = used.saturating_sub(*expendable_bytes);
+        if u128::from(needed) * 100 >= u128::from(*bytes_max) * FULL_PERCENT {
+            roles.push(format!("{role} ({} of {})", bytes(needed), bytes(*bytes_max)));
         }
     }
     if roles.is_empty() {

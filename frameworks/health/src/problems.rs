@@ -50,7 +50,8 @@ pub(crate) fn survey(survey: &mut Survey, info: &AgentInfo, conditions: &Conditi
                 format!("agent/{host}/network/{name}")
             }
             ProblemKind::Memory => format!("agent/{host}/memory"),
-            ProblemKind::UnprotectedPorts => continue,
+            // The author of a failed build has its error, and may only have made a mistake.
+            ProblemKind::UnprotectedPorts | ProblemKind::NoRoom => continue,
         };
         survey.add(
             &key,
@@ -75,6 +76,9 @@ fn warning(kind: &ProblemKind, message: &str, hosts: &[&str]) -> Finding {
             format!("{problem}, so no task can start there, and updates wait"),
             message,
         ),
+        ProblemKind::NoRoom => {
+            Check("disks").warning(format!("{problem}, so releases may fail"), message)
+        }
         ProblemKind::Network(_) => Check("networks").warning(
             format!("{problem}, so new tasks that need it are not placed there"),
             format!("on the agent's machine, {message}; to place tasks there anyway, give the agent --tolerate-broken-networks"),

@@ -26,6 +26,8 @@ pub enum Bug {
     ReliesOnDrainedHolders,
     /// Leaves the built images without a record on an agent that returns.
     KeepsOrphanedImages,
+    /// Lets the images of the last working releases give way to new work.
+    GivesUpRecentImages,
     /// Lets an app name the built image of another role.
     IgnoresRoleOfImage,
     /// Lets the other tasks of a gang run on after one task has failed.

@@ -37,12 +37,13 @@ export function AppVersions({ status }: AppProps) {
             </Button>
           </div>
           <ol className="versions" aria-label="Versions">
-            {versions.slice(0, count).map(({ version, failed }, index) => (
+            {versions.slice(0, count).map(({ version, failed, imageGone }, index) => (
               <Version
                 key={version}
                 status={status}
                 version={version}
                 hasFailed={failed}
+                isImageGone={imageGone}
                 previous={versions[index + 1]?.version}
                 releases={releases}
                 showsValues={showsValues}
@@ -72,12 +73,13 @@ interface VersionProps {
 
 interface EntryProps extends VersionProps {
   hasFailed: boolean;
+  isImageGone: boolean;
   previous?: Timestamp;
   /** Undefined while the project loads. */
   releases?: Release[];
 }
 
-function Version({ hasFailed, previous, releases, ...props }: EntryProps) {
+function Version({ hasFailed, isImageGone, previous, releases, ...props }: EntryProps) {
   const { status, version } = props;
   const release = releases?.find(({ time }) => time === version);
   return (
@@ -91,10 +93,11 @@ function Version({ hasFailed, previous, releases, ...props }: EntryProps) {
         </span>
         {release && <ReleaseSummary release={release} />}
         {hasFailed && !release && <Badge tone="bad">Failed</Badge>}
+        {isImageGone && <span className="tag">Image gone</span>}
         {version === status.app.version ? (
           <span className="tag">Current</span>
         ) : (
-          !hasFailed && <RollBack {...props} />
+          !hasFailed && !isImageGone && <RollBack {...props} />
         )}
       </header>
       {previous ? (

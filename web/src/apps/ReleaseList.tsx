@@ -32,7 +32,11 @@ function Timeline({ id, releases }: Project) {
               <h3>Release {release.number}</h3>
               <ReleaseSummary release={release} />
               <Time at={release.time} />
-              {targets.includes(release) && <RollBackProject id={id} release={release.number} />}
+              {release.imageGone ? (
+                <span className="tag">Image gone</span>
+              ) : (
+                targets.includes(release) && <RollBackProject id={id} release={release.number} />
+              )}
             </header>
             <Details release={release} />
           </li>

@@ -762,6 +762,7 @@ export type Release = {
   returnsTo: number | null;
   stayed: { [key in PathId]: Stay };
   warnings: Array<string>;
+  imageGone?: boolean;
 };
 
 export type ReleaseId = {
@@ -1015,6 +1016,7 @@ export type UpgradeStrategy = {
 export type Version = {
   version: Timestamp;
   failed: boolean;
+  imageGone: boolean;
 };
 
 export type VersionInfo = {

@@ -11,6 +11,7 @@ import { Page } from "../components/Page";
 import { TaskFiles } from "../files/TaskFiles";
 import { shellQuote } from "../format";
 import { useLastValue } from "../hooks/useLastValue";
+import { impactOf } from "../harms/impact";
 import { usePathSegments } from "../hooks/usePathSegments";
 import { useShortcuts } from "../hooks/useShortcuts";
 import { TaskLogs } from "../logs/TaskLogs";
@@ -103,6 +104,7 @@ function Kill({ task }: { task: TaskDetail }) {
       title={`Kill ${task.name}?`}
       command={`mezzo kill ${shellQuote(taskId)}`}
       denied={usePermission("teardown_frameworks", task.frameworkPrincipal, task.role)}
+      plan={() => impactOf({ action: "killTask", frameworkId, taskId }, task.frameworkName)}
       run={() => connection.call("killTask", { frameworkId, taskId })}
     >
       <p>

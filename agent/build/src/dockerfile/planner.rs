@@ -358,6 +358,7 @@ mod tests {
         let settings = BuilderSettings {
             architecture: "amd64".to_owned(),
             cache_bytes_max: None,
+            disk_reserve_bytes: 0,
             default_registry: DOCKER_HUB.to_owned(),
             registries: Vec::new(),
         };

@@ -206,6 +206,16 @@ impl Account {
         })
     }
 
+    /// Returns the latest size of the sandbox, the writable layers and the logs on `device`.
+    pub(super) fn bytes_on(&self, device: u64) -> u64 {
+        let state = self.state.lock();
+        let Measurement { sandbox, layers, uncounted_log_bytes, .. } =
+            state.latest.unwrap_or_default();
+
+        let parts = state.trees().zip([sandbox.bytes + uncounted_log_bytes, layers.bytes]);
+        parts.filter(|(tree, _)| tree.device == device).map(|(_, bytes)| bytes).sum()
+    }
+
     pub(super) fn snapshot(&self) -> State {
         self.state.lock().clone()
     }

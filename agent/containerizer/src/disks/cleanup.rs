@@ -1,6 +1,7 @@
 //! Frees space on a file system without ending a container.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::os::unix::fs::MetadataExt;
 use std::sync::Arc;
@@ -18,6 +19,8 @@ use crate::sandbox::Sandboxes;
 const STEP_TIMEOUT: Duration = Duration::from_secs(2);
 /// Time between two checks whether the removal of sandboxes has finished.
 const REMOVAL_CHECK_INTERVAL: Duration = Duration::from_millis(50);
+/// Time in which a running build notices a shortage, and removes the old steps of its cache.
+const TRIMMING_TIME: Duration = Duration::from_secs(1);
 /// Amount of the newest output that stays in a trimmed log: thousands of lines, and room for a live
 /// reader's delay.
 const LOG_TAIL_BYTES: u64 = 1 << 20;
@@ -27,22 +30,24 @@ pub(super) struct Cleaner<'a> {
     pub(super) sandboxes: &'a Sandboxes,
     pub(super) images: &'a Images,
     pub(super) file_system: &'a FileSystem,
-    /// A removal of images that has outlasted its step, with the freed bytes as its result.
-    pub(super) image_removal: Option<JoinHandle<u64>>,
-    /// A deletion of a build cache that has outlasted its step.
-    pub(super) cache_deletion: Option<JoinHandle<bool>>,
+    /// The deletions that have outlasted their steps. Each returns whether it has found data.
+    pub(super) deletions: BTreeMap<Cleanup, JoinHandle<bool>>,
 }
 
 impl Cleaner<'_> {
-    /// Deletes each kind of data for as long as that reduces the shortage.
+    /// Deletes each kind of data for as long as that helps.
     pub(super) async fn run(&mut self) {
         for kind in Cleanup::ORDER {
             while let Some(before) = self.shortage() {
-                if timeout(STEP_TIMEOUT, self.delete(kind, before)).await == Ok(false) {
+                let is_deleted = timeout(STEP_TIMEOUT, self.delete(kind, before)).await;
+                if is_deleted == Ok(false) {
                     break;
                 }
+
                 self.commit_journal().await;
-                if self.shortage().is_some_and(|now| !now.is_smaller_than(&before)) {
+                let Some(now) = self.shortage() else { return };
+                let persists = is_deleted.is_ok() && kind.outlasts(&now);
+                if !now.is_smaller_than(&before) && !persists {
                     break;
                 }
             }
@@ -57,38 +62,62 @@ impl Cleaner<'_> {
     async fn delete(&mut self, kind: Cleanup, shortage: Shortage) -> bool {
         // The surplus covers the writes that happen meanwhile, and a shortage of inodes alone.
         let bytes = (shortage.missing + shortage.space.negligible()).bytes;
-        match kind {
-            Cleanup::OldImages => self.remove_images(bytes, Recent::Keep).await,
-            Cleanup::BuildCaches => self.delete_build_cache().await,
-            Cleanup::Sandboxes => self.remove_sandboxes().await,
-            Cleanup::Logs => shortage.missing.bytes > 0 && self.trim_logs(bytes).await,
-            Cleanup::RecentImages => self.remove_images(bytes, Recent::Remove).await,
-        }
-    }
-
-    async fn remove_images(&mut self, bytes: u64, recent: Recent) -> bool {
-        let store = self.images.layers_dir().metadata();
-        if !store.is_ok_and(|store| store.dev() == self.file_system.device) {
-            return false;
-        }
-        self.image_removal.take_if(|removal| removal.is_finished());
-        let images = self.images.clone();
-        let start = || spawn_blocking(move || images.reclaim(bytes, recent));
-        let freed_bytes = self.image_removal.get_or_insert_with(start).await;
-        self.image_removal = None;
-        freed_bytes.is_ok_and(|bytes| bytes > 0)
-    }
-
-    async fn delete_build_cache(&mut self) -> bool {
-        self.cache_deletion.take_if(|deletion| deletion.is_finished());
         let disks = Arc::clone(self.disks);
+        let images = self.images.clone();
         let device = self.file_system.device;
 
-        let start =
-            || spawn_blocking(move || disks.volumes.delete_build_cache(device, Duration::ZERO));
-        let is_deleted = self.cache_deletion.get_or_insert_with(start).await;
-        self.cache_deletion = None;
+        match kind {
+            Cleanup::BuildCaches => {
+                let delete = move || disks.volumes.delete_build_cache(device, Duration::ZERO);
+                self.delete_on_thread(kind, delete).await
+            }
+            Cleanup::OldImages | Cleanup::OldReleases | Cleanup::RecentImages
+                if !self.has_images() =>
+            {
+                false
+            }
+            Cleanup::OldImages => {
+                self.delete_on_thread(kind, move || images.reclaim(bytes, Recent::Keep) > 0).await
+            }
+            Cleanup::OldReleases => {
+                self.delete_on_thread(kind, move || images.remove_old_release()).await
+            }
+            Cleanup::CachedSteps => self.wait_for_builds().await,
+            Cleanup::Sandboxes => self.remove_sandboxes().await,
+            Cleanup::Logs => shortage.missing.bytes > 0 && self.trim_logs(bytes).await,
+            Cleanup::RecentImages => {
+                self.delete_on_thread(kind, move || images.reclaim(bytes, Recent::Remove) > 0).await
+            }
+        }
+    }
+
+    fn has_images(&self) -> bool {
+        let store = self.images.layers_dir().metadata();
+        store.is_ok_and(|store| store.dev() == self.file_system.device)
+    }
+
+    /// Runs `delete`, or waits for the deletion of the same kind that has outlasted its step.
+    async fn delete_on_thread(
+        &mut self,
+        kind: Cleanup,
+        delete: impl FnOnce() -> bool + Send + 'static,
+    ) -> bool {
+        self.deletions.retain(|_, deletion| !deletion.is_finished());
+        let is_deleted = self.deletions.entry(kind).or_insert_with(|| spawn_blocking(delete)).await;
+        self.deletions.remove(&kind);
         is_deleted.unwrap_or(false)
+    }
+
+    /// Gives the running builds time to trim their caches. Returns false if none of them runs.
+    async fn wait_for_builds(&self) -> bool {
+        let is_building = self.disks.volumes.is_building(self.file_system.device);
+        let wait = async {
+            while is_building && self.shortage().is_some_and(|shortage| !shortage.is_critical()) {
+                sleep(REMOVAL_CHECK_INTERVAL).await;
+            }
+        };
+        let _ = timeout(TRIMMING_TIME, wait).await;
+        is_building
     }
 
     /// Always returns true, because the collector also removes sandboxes without being asked.

@@ -8,15 +8,17 @@ use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 use mezzo_agent_disk::{FileSystem, Footprint, Growth, RELEASE_TIME, Shortage, Space, Usage};
-use mezzo_agent_images::Images;
+use mezzo_agent_images::{Images, StoreUsage};
 use mezzo_types::{ContainerId, ProblemKind};
 use parking_lot::Mutex;
+use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
 use super::account::{Measurement, State};
 use super::breach::megabytes;
 use super::cleanup::Cleaner;
 use super::monitor::measure_everything;
+use super::occupancy::Occupancy;
 use super::{Disks, Reserve};
 use crate::problems::Problems;
 use crate::sandbox::Sandboxes;
@@ -31,6 +33,8 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(60);
 /// Time for which the reserve must stay free before launches are accepted again. Each change goes
 /// to all schedulers.
 const RECOVERY_TIME: Duration = Duration::from_secs(3);
+/// Maximum time to wait for the size of the image store.
+const STORE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Watches the file systems that the agent needs, forever.
 pub(crate) async fn keep_reserve(
@@ -49,15 +53,8 @@ pub(crate) async fn keep_reserve(
     let images = &images;
     let mut guards = Vec::new();
     for file_system in disks.file_systems.needed_by_agent() {
-        let cleaner = Cleaner {
-            disks,
-            sandboxes,
-            images,
-            file_system,
-            image_removal: None,
-            cache_deletion: None,
-        };
-        guards.push(Guard { disks, file_system, refusals: &refusals }.run(cleaner));
+        let cleaner = Cleaner { disks, sandboxes, images, file_system, deletions: BTreeMap::new() };
+        guards.push(Guard { disks, images, file_system, refusals: &refusals }.run(cleaner));
     }
     join_all(guards).await;
 }
@@ -65,26 +62,36 @@ pub(crate) async fn keep_reserve(
 /// The file systems because of which the agent refuses launches.
 struct Refusals {
     problems: Problems,
-    shortages: Mutex<BTreeMap<PathBuf, Shortage>>,
+    /// Each shortage, with the first account of its disk. Later figures would keep changing.
+    shortages: Mutex<BTreeMap<PathBuf, (Shortage, Option<Occupancy>)>>,
 }
 
 impl Refusals {
-    fn set(&self, path: &Path, shortage: Option<Shortage>) {
+    fn begin(&self, path: &Path, shortage: Shortage, occupancy: Option<Occupancy>) {
         let mut shortages = self.shortages.lock();
-        if let Some(shortage) = shortage {
-            if shortages.insert(path.to_owned(), shortage).is_none() {
-                tracing::warn!(?path, missing = ?shortage.missing, "less than --disk-reserve is free; refusing new tasks");
-            }
-        } else if shortages.remove(path).is_some() {
-            tracing::info!(?path, "--disk-reserve is free again");
+        let earlier = shortages.remove(path);
+        if earlier.is_none() {
+            tracing::warn!(?path, missing = ?shortage.missing, "less than --disk-reserve is free; refusing new tasks");
         }
 
-        let message = shortages.first_key_value().map(|(path, shortage)| {
-            format!(
-                "the disk of {} has {shortage} (--disk-reserve); delete files there or enlarge the disk \
-                 (`mezzo ps` and `mezzo volumes` show the usage of tasks)",
-                path.display()
-            )
+        let occupancy = earlier.and_then(|(_, occupancy)| occupancy).or(occupancy);
+        shortages.insert(path.to_owned(), (shortage, occupancy));
+        drop(shortages);
+        self.report();
+    }
+
+    fn end(&self, path: &Path) {
+        if self.shortages.lock().remove(path).is_some() {
+            tracing::info!(?path, "--disk-reserve is free again");
+        }
+        self.report();
+    }
+
+    fn report(&self) {
+        let shortages = self.shortages.lock();
+        let message = shortages.first_key_value().map(|(path, (shortage, occupancy))| {
+            let advice = occupancy.as_ref().map_or("free space".to_owned(), Occupancy::to_string);
+            format!("the disk of {} has {shortage} (--disk-reserve); {advice}", path.display())
         });
         self.problems.set(ProblemKind::Disk, message);
     }
@@ -93,6 +100,7 @@ impl Refusals {
 /// Keeps the reserve of one file system.
 struct Guard<'a> {
     disks: &'a Disks,
+    images: &'a Images,
     file_system: &'a FileSystem,
     refusals: &'a Refusals,
 }
@@ -100,7 +108,9 @@ struct Guard<'a> {
 impl<'a> Guard<'a> {
     async fn run(self, mut cleaner: Cleaner<'a>) {
         // A refusal must not lapse because the agent restarts.
-        self.refusals.set(&self.file_system.path, self.shortage());
+        if let Some(shortage) = self.shortage() {
+            self.refusals.begin(&self.file_system.path, shortage, None);
+        }
 
         loop {
             while let Some(shortage) = self.shortage() {
@@ -112,7 +122,7 @@ impl<'a> Guard<'a> {
                 self.wait_until(RECOVERY_TIME, |shortage| shortage.is_some()).await;
             }
 
-            self.refusals.set(&self.file_system.path, None);
+            self.refusals.end(&self.file_system.path);
             self.advance_baselines();
             // Other programs can fill the disk of an agent without containers, but that is not
             // urgent.
@@ -131,7 +141,7 @@ impl<'a> Guard<'a> {
         loop {
             cleaner.run().await;
             let Some(remaining) = self.shortage() else { return };
-            self.refusals.set(&self.file_system.path, Some(remaining));
+            self.refuse_launches(remaining).await;
 
             // Measure even if nothing was deleted: the cleanup can take seconds, and growth shows
             // only between two measurements.
@@ -156,11 +166,25 @@ impl<'a> Guard<'a> {
         }
     }
 
+    async fn refuse_launches(&self, shortage: Shortage) {
+        let mut store = StoreUsage::default();
+        if self.disks.file_systems.of(&self.images.layers_dir()).device == self.file_system.device {
+            // The store may be waiting for the disk, while a container keeps writing.
+            let images = self.images.clone();
+            let usage = timeout(STORE_TIMEOUT, spawn_blocking(move || images.usage())).await;
+            store = usage.ok().and_then(Result::ok).unwrap_or_default();
+        }
+
+        let occupancy = Occupancy::of(self.disks, self.file_system, store);
+        self.refusals.begin(&self.file_system.path, shortage, Some(occupancy));
+    }
+
     /// Kills the containers that are stopping because of their disk usage whenever the shortage is
     /// critical. Never returns, and waits for nothing that a task can delay.
     async fn limit_grace_periods(&self) {
         loop {
             if self.shortage().is_some_and(|shortage| shortage.is_critical()) {
+                self.note_failed_build();
                 for account in &self.disks.accounts() {
                     account.breach.end_grace_period();
                 }
@@ -174,6 +198,7 @@ impl<'a> Guard<'a> {
         let path = &self.file_system.path;
         tracing::warn!(?path, container = %id, ?added, "less than --disk-reserve is free; ending a container");
         self.disks.evictions().inc();
+        self.note_failed_build();
         let message = format!(
             "The agent's disk is nearly full, and this task has grown most, by {} MiB and {} files beyond its \
              allocation; request enough disk, use a persistent instead of a named volume, or write less output",
@@ -181,6 +206,13 @@ impl<'a> Guard<'a> {
             added.inodes
         );
         account.breach.raise(message, added);
+    }
+
+    /// Assumes that a running build does not survive. The report ends if its image is kept.
+    fn note_failed_build(&self) {
+        if self.disks.volumes.is_building(self.file_system.device) {
+            self.disks.note_lack_of_room();
+        }
     }
 
     fn shortage(&self) -> Option<Shortage> {

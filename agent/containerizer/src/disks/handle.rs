@@ -4,12 +4,11 @@ use std::collections::{BTreeSet, HashMap};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use mezzo_agent_container::{ContainerSpec, Limitation, limit_owner};
 use mezzo_agent_disk::{Ending, FileSystem, Project, Space};
 use mezzo_agent_images::SpaceSource;
-use mezzo_builds::BuildTask;
 use mezzo_proto::v1::ContainerInfo;
 use mezzo_proto::v1::volume::Mode;
 use mezzo_proto::v1::volume::source::Type;
@@ -19,6 +18,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::account::{Account, State, allocated_bytes};
+use super::lack_of_room::ImageDisk;
 use super::logs::Logs;
 use super::marker::Marker;
 use super::overfill::CommandHash;
@@ -56,6 +56,8 @@ pub struct Disks {
     pub(super) file_systems: Arc<FileSystems>,
     pub(super) volumes: VolumeTable,
     pub(super) pace: Arc<Pace>,
+    /// The time at which a build or a pull has last run out of space.
+    pub(super) lacked_room_at: watch::Sender<Option<Instant>>,
     accounts: watch::Sender<HashMap<ContainerId, Arc<Account>>>,
     evictions: Counter,
 }
@@ -85,6 +87,7 @@ impl Disks {
             ),
             file_systems,
             pace: Arc::new(Pace::new()),
+            lacked_room_at: watch::Sender::default(),
             accounts: watch::Sender::default(),
             evictions: Counter::default(),
         }))
@@ -164,12 +167,15 @@ impl Disks {
         self.volumes.remove_named(role, name, |path| storage.remove_named(path))
     }
 
-    /// Lets the image store in `directory` delete idle build caches. The store leaves the reserve
-    /// free, so a shortage, which would delete them too, may never come.
-    pub(crate) fn space_source(self: &Arc<Self>, directory: &Path) -> SpaceSource {
-        let disks = Arc::clone(self);
-        let device = self.file_systems.of(directory).device;
-        SpaceSource::new(move || disks.volumes.delete_build_cache(device, BuildTask::HANDOVER_TIME))
+    /// Lets the image store in `directory` delete build caches, and explain a full disk. The store
+    /// leaves the reserve free, so a shortage, which would do both too, may never come.
+    pub(crate) fn space_source(self: &Arc<Self>, directory: &Path) -> Arc<dyn SpaceSource> {
+        let file_system = Arc::clone(self.file_systems.of(directory));
+        Arc::new(ImageDisk { disks: Arc::clone(self), file_system })
+    }
+
+    pub(super) fn note_lack_of_room(&self) {
+        self.lacked_room_at.send_replace(Some(Instant::now()));
     }
 
     /// Registers a container before it has files. Call [`release`](Self::release) even if this call

@@ -11,6 +11,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use mezzo_agent_disk::{FileSystem, Shortage, Space, Usage};
+use mezzo_builds::BuildTask;
 use mezzo_types::{ContainerId, Resource, Value};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -145,6 +146,15 @@ impl Volume {
 
     pub(super) fn is_on(&self, device: u64) -> bool {
         self.file_system.device == device
+    }
+
+    pub(super) fn is_build_cache_on(&self, device: u64) -> bool {
+        self.is_on(device) && self.path.ends_with(BuildTask::CACHE_VOLUME) && !self.is_persistent()
+    }
+
+    /// Returns the time at which a user last left, since the start of the agent.
+    pub(super) fn left_at(&self) -> Option<Instant> {
+        self.state.lock().left_at
     }
 
     pub(super) fn is_idle_for(&self, time: Duration) -> bool {

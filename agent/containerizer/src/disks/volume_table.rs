@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mezzo_agent_disk::FileSystem;
-use mezzo_builds::BuildTask;
 use mezzo_telemetry::chain;
 use mezzo_types::{ContainerId, Resource, Resources};
 use parking_lot::Mutex;
@@ -150,17 +149,25 @@ impl VolumeTable {
         }
     }
 
-    /// Deletes the largest build cache on `device` that no build has used for `idle_time`. Returns
+    /// Returns whether a build uses a cache on `device`.
+    pub(super) fn is_building(&self, device: u64) -> bool {
+        self.all().iter().any(|volume| volume.is_build_cache_on(device) && volume.usage().in_use)
+    }
+
+    /// Returns whether a named volume is being removed.
+    pub(super) fn is_removing(&self) -> bool {
+        !self.entries.lock().removing.is_empty()
+    }
+
+    /// Deletes the oldest build cache on `device` that no build has used for `idle_time`. Returns
     /// false if there is no such cache. Blocks.
     pub(super) fn delete_build_cache(&self, device: u64, idle_time: Duration) -> bool {
         let mut caches = self.all();
-        caches.retain(|volume| volume.path.ends_with(BuildTask::CACHE_VOLUME));
-        caches.retain(|volume| volume.is_on(device) && volume.is_idle_for(idle_time));
-
-        let usages = caches.iter().map(|volume| volume.usage());
-        let largest =
-            usages.filter(|usage| usage.resource.is_none()).max_by_key(|usage| usage.used_bytes);
-        let Some(VolumeUsage { role, name, .. }) = largest else { return false };
+        caches.retain(|volume| volume.is_build_cache_on(device) && volume.is_idle_for(idle_time));
+        let Some(oldest) = caches.iter().min_by_key(|volume| volume.left_at()) else {
+            return false;
+        };
+        let VolumeUsage { role, name, .. } = oldest.usage();
 
         tracing::info!(role, "deleting a build cache, because the disk is short of space");
         let deleted = self.remove_named(&role, &name, |path| delete_named(&self.work_dir, path));

@@ -1,7 +1,6 @@
 //! Errors of keeping and copying built images.
 
 use std::io;
-use std::path::PathBuf;
 
 use mezzo_builds::BuiltImageError;
 
@@ -42,11 +41,11 @@ pub enum KeepError {
     TooLarge { size_bytes: u64, max_bytes: u64 },
 
     #[error(
-        "not enough disk space in {directory} to keep an image of {} MiB and still leave \
-         --disk-reserve free; free some space or make the image smaller",
+        "not enough disk space to keep an image of {} MiB and still leave --disk-reserve free; \
+         {advice}",
         size_bytes.div_ceil(MIB)
     )]
-    DiskFull { directory: PathBuf, size_bytes: u64 },
+    DiskFull { size_bytes: u64, advice: String },
 
     #[error(
         "the images of role '{role}' and its subroles have too many layers on this agent; remove \

@@ -71,8 +71,8 @@ impl Intake {
     }
 
     pub(super) fn disk_full_error(&self) -> KeepError {
-        let directory = self.store.kept.blobs().directory().to_owned();
-        KeepError::DiskFull { directory, size_bytes: self.image.size_bytes() }
+        let advice = self.store.report_lack_of_room();
+        KeepError::DiskFull { size_bytes: self.image.size_bytes(), advice }
     }
 
     fn write(&self, digest: Digest, size_bytes: u64, source: impl Read) -> Result<(), KeepError> {

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::fs;
 use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
+use std::time::Instant;
 
 use mezzo_atomic_file::Draft;
 use mezzo_builds::BuiltImage;
@@ -16,6 +17,7 @@ use parking_lot::Mutex;
 
 use super::blobs::{BlobId, KeptBlobs};
 use super::error::KeepError;
+use super::expendable::Expendable;
 use super::image::KeptImage;
 use crate::digest::Digest;
 use crate::store::{StoreError, delete, list_directory, sync_directory};
@@ -42,6 +44,9 @@ struct Index {
     claims: HashMap<BlobId, usize>,
     /// Number of claims by top-level role.
     budget: Budget<String>,
+    expendable: Expendable,
+    /// The time at which the latest image was kept.
+    kept_at: Option<Instant>,
 }
 
 impl KeptStore {
@@ -58,6 +63,8 @@ impl KeptStore {
             images: BTreeMap::new(),
             claims: HashMap::new(),
             budget: Budget::shared(BLOBS_MAX, BLOBS_PER_ROLE_MAX),
+            expendable: Expendable::default(),
+            kept_at: None,
         };
         for path in list_directory(&records)? {
             let bytes = fs::read(&path).map_err(StoreError::io("read", &path))?;
@@ -120,6 +127,8 @@ impl KeptStore {
         });
         written.map_err(StoreError::io("write", &path))?;
 
+        index.kept_at = Some(Instant::now());
+        index.expendable.withdraw(image.name());
         if !index.images.contains_key(image.name()) {
             index.insert(image.clone());
             tracing::info!(image = %image.name(), "keeping a built image");
@@ -129,6 +138,44 @@ impl KeptStore {
 
     pub(super) fn remove(&self, name: &BuiltImage) -> Result<(), StoreError> {
         self.remove_from(&mut self.index.lock(), name)
+    }
+
+    /// Replaces the expendable images. Returns whether the store has all of them.
+    pub(super) fn set_expendable(&self, mut images: Vec<BuiltImage>) -> bool {
+        let mut index = self.index.lock();
+        let count = images.len();
+        images.retain(|image| index.images.contains_key(image));
+
+        let keeps_all = images.len() == count;
+        index.expendable = Expendable::new(images, Instant::now());
+        keeps_all
+    }
+
+    pub(crate) fn has_expendable(&self) -> bool {
+        self.index.lock().expendable.oldest(Instant::now()).is_some()
+    }
+
+    /// Removes the oldest expendable image. Returns false if there is no such image.
+    pub(crate) fn remove_expendable(&self) -> Result<bool, StoreError> {
+        let mut index = self.index.lock();
+        let Some(oldest) = index.expendable.oldest(Instant::now()).cloned() else {
+            return Ok(false);
+        };
+
+        tracing::info!(image = %oldest, "the image of an old release gives way to new work");
+        self.remove_from(&mut index, &oldest)?;
+        Ok(true)
+    }
+
+    pub(crate) fn kept_at(&self) -> Option<Instant> {
+        self.index.lock().kept_at
+    }
+
+    /// Returns the size of all images. A shared blob counts once.
+    pub(crate) fn bytes(&self) -> u64 {
+        let index = self.index.lock();
+        let blobs = index.images.values().flat_map(KeptImage::blob_ids);
+        HashMap::<BlobId, u64>::from_iter(blobs).into_values().sum()
     }
 
     /// Removes the images that have lost a blob, and returns the rest. Omits an image while the
@@ -163,6 +210,7 @@ impl KeptStore {
     }
 
     fn remove_from(&self, index: &mut Index, name: &BuiltImage) -> Result<(), StoreError> {
+        index.expendable.withdraw(name);
         let path = record_path(&self.records, name);
         match fs::remove_file(&path) {
             Ok(()) => sync_directory(&self.records)?,

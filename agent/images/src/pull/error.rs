@@ -57,11 +57,11 @@ pub enum PullError {
 
     #[error(
         "not enough disk space in {directory}: the image needs {} MiB for the download and more \
-         when unpacked, but only {} MiB are available; free some space or use a smaller image",
+         when unpacked, but only {} MiB are available; {advice}",
         download_bytes.div_ceil(MIB),
         available_bytes / MIB
     )]
-    DiskFull { directory: PathBuf, download_bytes: u64, available_bytes: u64 },
+    DiskFull { directory: PathBuf, download_bytes: u64, available_bytes: u64, advice: String },
 
     #[error(
         "the task's {holder} uses too many images on this agent: their metadata \

@@ -37,6 +37,7 @@ pub(crate) fn builder_settings(config: &ImagesConfig) -> Result<BuilderSettings,
     Ok(BuilderSettings {
         architecture: config.architecture.clone(),
         cache_bytes_max: config.build_cache_bytes,
+        disk_reserve_bytes: config.disk_reserve_bytes,
         default_registry,
         registries,
     })

@@ -37,20 +37,6 @@ impl ImageStore {
         log_removal(self.free(|| Ok(bytes), recent, &[]))
     }
 
-    /// Makes room for writing `bytes`, and returns whether they fit on the disk.
-    pub(super) fn ensure_free_space(&self, bytes: u64) -> Result<bool, StoreError> {
-        if self.retention.missing_bytes(self.space()?, bytes) > 0 {
-            self.collect(bytes);
-        }
-        while self.space()?.usable() < bytes {
-            let is_freed = self.space_source.as_ref().is_some_and(|source| source.free());
-            if !is_freed && self.reclaim(bytes, Recent::Remove) == 0 {
-                return Ok(false);
-            }
-        }
-        Ok(true)
-    }
-
     pub(crate) fn prune(&self, excluded: &[Reference]) -> Result<PruneSummary, StoreError> {
         self.free(|| Ok(u64::MAX), Recent::Remove, excluded)
     }

@@ -38,7 +38,7 @@ impl ImageStore {
         fs::create_dir(&partial.path).map_err(StoreError::io("create", &partial.path))?;
         let size_bytes = fill(&partial.path).map_err(CacheError::Fill)?;
         // A leased directory cannot be collected, so it must not occupy the reserve of free space.
-        if !self.ensure_free_space(1)? {
+        if !self.ensure_free_space(1, 0)? {
             return Err(StoreError::io("keep", &path)(ErrorKind::StorageFull).into());
         }
         partial.publish(&path)?;

@@ -37,8 +37,8 @@ impl<'a> SpaceGuard<'a> {
     pub(crate) fn take(&mut self, bytes: u64) -> io::Result<()> {
         if bytes > self.granted_bytes {
             self.granted_bytes = bytes.max(STEP_BYTES);
-            let needed_bytes = self.granted_bytes.saturating_add(self.spared_bytes);
-            if !self.store.ensure_free_space(needed_bytes).map_err(io::Error::other)? {
+            let fits = self.store.ensure_free_space(self.granted_bytes, self.spared_bytes);
+            if !fits.map_err(io::Error::other)? {
                 return Err(ErrorKind::StorageFull.into());
             }
         }

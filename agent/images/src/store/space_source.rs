@@ -1,31 +1,23 @@
-//! Disk space that the store can gain from the rest of the agent.
+//! The store's view of the rest of the agent's disk.
 
-use std::fmt;
-use std::sync::Arc;
+use std::fmt::Debug;
+use std::time::Duration;
 
-/// A function that deletes dispensable data from the disk of the store, such as an idle build
-/// cache. It blocks until the space is free, and returns false if no such data is left.
-#[derive(Clone)]
-pub struct SpaceSource(Arc<dyn Fn() -> bool + Send + Sync>);
-
-impl SpaceSource {
-    pub fn new(free: impl Fn() -> bool + Send + Sync + 'static) -> SpaceSource {
-        SpaceSource(Arc::new(free))
-    }
-
-    pub(super) fn free(&self) -> bool {
-        (self.0)()
-    }
+/// The disk space that a store takes.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct StoreUsage {
+    /// The built images that the agent keeps for the cluster.
+    pub kept_bytes: u64,
+    /// The unpacked images and the cached files.
+    pub unpacked_bytes: u64,
 }
 
-impl fmt::Debug for SpaceSource {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str("SpaceSource(..)")
-    }
-}
+/// The owner of the other data on the disk of the store. The methods block.
+pub trait SpaceSource: Debug + Send + Sync {
+    /// Deletes the oldest build cache that no build has used for `idle_time`. Returns false if
+    /// there is no such cache.
+    fn delete_build_cache(&self, idle_time: Duration) -> bool;
 
-impl PartialEq for SpaceSource {
-    fn eq(&self, other: &SpaceSource) -> bool {
-        Arc::ptr_eq(&self.0, &other.0)
-    }
+    /// Notes that an image has not fit. Returns the largest users of the disk, with their remedies.
+    fn report_lack_of_room(&self, store: StoreUsage) -> String;
 }

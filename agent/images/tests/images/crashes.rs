@@ -157,12 +157,24 @@ async fn power_loss_and_a_full_disk_leave_a_kept_image_intact() {
     drop(pulled);
     let cache = disk.path().join("cache");
     std::fs::write(&cache, vec![1; 14 << 20]).unwrap();
-    let top = std::fs::File::open(disk.path()).unwrap();
-    let delete_cache = move || std::fs::remove_file(&cache).and_then(|()| top.sync_all()).is_ok();
-    agent.config.space_source = Some(mezzo_agent_images::SpaceSource::new(delete_cache));
+    agent.config.space_source = Some(std::sync::Arc::new(BuildCache(cache)));
     agent.config.disk_reserve_bytes = 0;
     agent.restart();
 
     keep(&agent, "shop", &large).await.unwrap();
     assert!(!disk.path().join("cache").exists());
+}
+
+/// A file that stands for an idle build cache.
+#[derive(Debug)]
+struct BuildCache(std::path::PathBuf);
+
+impl mezzo_agent_images::SpaceSource for BuildCache {
+    fn delete_build_cache(&self, _: std::time::Duration) -> bool {
+        std::fs::remove_file(&self.0).is_ok()
+    }
+
+    fn report_lack_of_room(&self, _: mezzo_agent_images::StoreUsage) -> String {
+        String::new()
+    }
 }

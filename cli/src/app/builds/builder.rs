@@ -6,16 +6,18 @@ use std::time::{Duration, Instant};
 use mezzo_apps_model::built::{BuildTaskId, KeepImage, KeptImage};
 use mezzo_builds::{BuildTask, BuiltImage, FailureKind, Outcome};
 use mezzo_sdk::v1::task_status::Reason;
-use mezzo_sdk::v1::{TaskState, TaskStatus};
+use mezzo_sdk::v1::{AgentId, TaskState, TaskStatus};
 use mezzo_sdk::{Image, Secret, Task, Volume};
 use mezzo_text::OutOfMemory;
-use mezzo_types::SecretName;
+use mezzo_types::{AgentProblems, ProblemKind, SecretName};
+use tokio::time::{sleep, timeout};
 
 use super::archive::Summary;
 use super::names::abbreviate_images;
 use super::sources::Sources;
 use super::upload::Upload;
 use crate::app::client::Client;
+use crate::arguments::Global;
 use crate::client::find;
 use crate::output::failure::{Failure, note, warn};
 use crate::platform::interrupt::Interrupts;
@@ -35,6 +37,10 @@ const ARCHITECTURE: &str = "x86_64";
 
 /// Time in which a stopped build can leave its cache in order.
 const KILL_GRACE: Duration = Duration::from_secs(10);
+
+/// Time for which a build that has filled the disk waits for the agent's account of that disk.
+const ADVICE_TIMEOUT: Duration = Duration::from_secs(5);
+const ADVICE_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The flags that affect the task of a build, but not its image.
 #[derive(Debug, Default, clap::Args)]
@@ -184,7 +190,13 @@ impl<'b> Builder<'b> {
         let build = async {
             let status = task.next_status().await?;
             output.finish(false).await;
-            if status.state() == TaskState::TaskFinished { Ok(()) } else { Err(explain(&status)) }
+            match status.state() {
+                TaskState::TaskFinished => Ok(()),
+                _ if has_filled_disk(&status) => {
+                    Err(add_disk_advice(explain(&status), global, &agent_id).await)
+                }
+                _ => Err(explain(&status)),
+            }
         };
         let sent = upload.run(Arc::clone(self.sources.input()), build).await?;
 
@@ -218,6 +230,33 @@ fn explain(status: &TaskStatus) -> Failure {
     match status.data.as_deref().and_then(Outcome::parse) {
         Some(Outcome::Failed(failure)) => Failure::of(&failure),
         Some(Outcome::Succeeded) | None => Failure::new(message),
+    }
+}
+
+fn has_filled_disk(status: &TaskStatus) -> bool {
+    let outcome = status.data.as_deref().and_then(Outcome::parse);
+    status.reason() == Reason::ContainerLimitationDisk
+        || matches!(outcome, Some(Outcome::Failed(it)) if it.kind == FailureKind::DiskFull)
+}
+
+/// Adds the largest users of the disk, which the agent reports once the build's files are gone.
+async fn add_disk_advice(failure: Failure, global: &Global, agent: &AgentId) -> Failure {
+    let advice = async {
+        let master = global.connect().await.ok()?;
+        loop {
+            let list = master.agents().await.ok()?;
+            let condition = list.conditions.iter().find(|condition| condition.agent_id == *agent);
+            let problems = condition.map(|it| AgentProblems::from_proto(&it.problems));
+            if let Some(advice) = problems.unwrap_or_default().get(&ProblemKind::NoRoom) {
+                return Some(advice.to_owned());
+            }
+            sleep(ADVICE_INTERVAL).await;
+        }
+    };
+
+    match timeout(ADVICE_TIMEOUT, advice).await {
+        Ok(Some(advice)) => failure.hint(advice),
+        _ => failure,
     }
 }
 

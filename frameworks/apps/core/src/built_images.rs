@@ -12,6 +12,7 @@ mod checks;
 mod copies;
 mod directory;
 mod error;
+mod expendables;
 mod keeps;
 mod records;
 mod uses;
@@ -22,17 +23,18 @@ use std::time::Duration;
 
 use mezzo_apps_model::built::{HolderState, KeepImage, KeptImage};
 use mezzo_apps_model::{App, PathId, Timestamp};
-use mezzo_builds::BuiltImage;
+use mezzo_builds::{BuiltImage, EXPENDABLE_IMAGES_MAX, image_share};
 use mezzo_instances::deliberate_bug::{Bug, is_on};
 use mezzo_types::{AgentId, Now, PRIMARY_ZONE};
 
 use calls::Calls;
-pub use calls::{ImageCall, ImageWork, StoredImage};
+pub use calls::{ImageAnswer, ImageCall, ImageWork, StoredImage};
 use checks::Checks;
 use copies::Copies;
 use directory::Directory;
 pub use directory::ImageAgents;
 pub use error::ImageError;
+use expendables::Expendables;
 use keeps::Keeps;
 use records::{Record, Records};
 pub(crate) use uses::Use;
@@ -48,6 +50,8 @@ use crate::{Config, Effect};
 const COPIES: usize = 3;
 /// Number of copies with which a build succeeds.
 const COPIES_MIN: usize = 2;
+/// Number of an app's or a project's last working releases whose images never give way.
+pub(crate) const PROTECTED_RELEASES: usize = 3;
 /// Time for which an image waits for its first app.
 const GRACE: Duration = Duration::from_secs(3600);
 /// The same for an image that was taken over. The apps of a rebuilt cluster return one by one.
@@ -79,6 +83,9 @@ pub(crate) struct BuiltImages {
     checks: Checks,
     copies: Copies,
     keeps: Keeps,
+    expendables: Expendables,
+    /// The operator's limit for the images of a team. The default is a share of the disks.
+    bytes_max: Option<usize>,
     /// False for a further app scheduler, which would remove the first scheduler's images.
     is_primary: bool,
     doubt: Doubt,
@@ -97,14 +104,19 @@ pub(crate) struct BuiltImages {
 
 impl BuiltImages {
     pub fn new(config: &Config, now: Now) -> BuiltImages {
+        let mut records = Records::new();
+        records.set_bytes_max(config.image_bytes_max.unwrap_or(usize::MAX));
+
         BuiltImages {
-            records: Records::new(config.image_bytes_max),
+            records,
             uses: Uses::default(),
             directory: Directory::default(),
             calls: Calls::default(),
             checks: Checks::new(now),
             copies: Copies::default(),
             keeps: Keeps::new(),
+            expendables: Expendables::default(),
+            bytes_max: config.image_bytes_max,
             is_primary: config.framework_name == PRIMARY_ZONE,
             doubt: Doubt::Apps,
             has_unreadable_records: false,
@@ -145,8 +157,8 @@ impl BuiltImages {
     }
 
     pub fn view(&self) -> ImageView<'_> {
-        let BuiltImages { records, uses, directory, copies, short, .. } = self;
-        ImageView { records, uses, directory, copies, short }
+        let BuiltImages { records, uses, directory, copies, expendables, short, .. } = self;
+        ImageView { records, uses, directory, copies, expendables, short }
     }
 
     /// Replaces the images that an app needs.
@@ -169,6 +181,7 @@ impl BuiltImages {
         }
 
         self.checks.forget_gone_agents(&self.directory, store);
+        self.update_limit();
 
         // Each agent counts for the number of copies that a build must wait for.
         self.changed.extend(self.keeps.images().cloned());
@@ -236,6 +249,7 @@ impl BuiltImages {
             self.changed.insert(other);
         }
         self.records.edit(image, store, |record| record.pinned = true);
+        self.changed.insert(image.clone());
 
         Ok(self.view().describe(self.records.require(image)?))
     }
@@ -251,7 +265,7 @@ impl BuiltImages {
         if let Some(app) = self.uses.apps(image, Use::Current).next() {
             return Err(ImageError::InUse { image: image.clone(), app: app.clone() });
         }
-        if !force && let Some(app) = self.uses.apps(image, Use::Rollback).next() {
+        if !force && let Some(app) = self.uses.rollbacks(image).next() {
             return Err(ImageError::NeededForRollback { image: image.clone(), app: app.clone() });
         }
         if self.doubt == Doubt::Apps {
@@ -268,13 +282,19 @@ impl BuiltImages {
         &mut self,
         now: Now,
         call: ImageCall,
-        result: Result<Vec<StoredImage>, String>,
+        result: Result<ImageAnswer, String>,
         store: &mut Store,
     ) {
         self.calls.finish(&call);
         self.checks.note_answer(now, &call, &result);
 
         let ImageCall { agent, work } = call;
+        // Other images may have given way to this call.
+        let is_addition = matches!(work, ImageWork::Keep { .. } | ImageWork::Copy { .. });
+        if is_addition && self.has_expendable(&agent) {
+            self.expendables.renew(now, agent.clone());
+        }
+
         match (work, result) {
             (ImageWork::Keep { request, .. }, result) => {
                 match self.add_build(now, &agent, &request, result, store) {
@@ -288,14 +308,28 @@ impl BuiltImages {
             (ImageWork::Copy { image, .. }, result) => {
                 self.end_copy(now, agent, image, result.map(drop), store);
             }
-            (ImageWork::List, Ok(images)) => self.reconcile(now, &agent, images, store),
+            (ImageWork::List, Ok(ImageAnswer::Listed { images, disk_bytes })) => {
+                self.directory.set_disk(&agent, disk_bytes);
+                self.update_limit();
+                self.reconcile(now, &agent, images, store);
+            }
+            (ImageWork::SetExpendable(_), _) => {
+                self.expendables.end_call(now, agent, &self.records)
+            }
             (ImageWork::List | ImageWork::Remove(_), _) => {}
         }
     }
 
     /// Fires the timers, and reviews the changed images.
     pub fn review(&mut self, now: Now, doubt: Doubt, store: &mut Store) {
-        self.doubt = doubt;
+        if std::mem::replace(&mut self.doubt, doubt) != doubt {
+            let images = Vec::from_iter(self.expendables.iter().cloned());
+            for agent in
+                images.iter().filter_map(|it| self.records.get(it)).flat_map(Record::agents)
+            {
+                self.expendables.renew(now, agent);
+            }
+        }
         self.fire_timers(now, store);
         if self.directory.listed().is_none() {
             return;
@@ -310,6 +344,9 @@ impl BuiltImages {
         while let Some(image) = self.copies.pop_waiting() {
             self.start_copies(now, &image);
         }
+        while let Some(agent) = self.expendables.pop_due(now) {
+            self.send_expendables(agent);
+        }
     }
 
     /// Returns an app whose lost image is back.
@@ -318,12 +355,38 @@ impl BuiltImages {
     }
 
     pub fn poll_timeout(&self) -> Option<u64> {
-        self.timers.next_deadline().into_iter().chain(self.checks.poll_timeout()).min()
+        let deadlines = [
+            self.timers.next_deadline(),
+            self.checks.poll_timeout(),
+            self.expendables.poll_timeout(),
+        ];
+        deadlines.into_iter().flatten().min()
     }
 
     /// Returns the next effect. The round's writes must come first.
     pub fn poll_effect(&mut self) -> Option<Effect> {
         self.effects.pop_front().or_else(|| self.calls.poll().map(Effect::CallAgent))
+    }
+
+    fn update_limit(&mut self) {
+        if self.bytes_max.is_none()
+            && let Some(bytes) = self.directory.capacity_bytes(COPIES)
+        {
+            self.records.set_bytes_max(image_share(bytes).try_into().unwrap_or(usize::MAX));
+        }
+    }
+
+    fn has_expendable(&self, agent: &AgentId) -> bool {
+        self.records.on_agent(agent).any(|image| self.expendables.contains(image))
+    }
+
+    fn send_expendables(&mut self, agent: AgentId) {
+        let mut records =
+            self.expendables.oldest_first(&self.records, self.records.on_agent(&agent));
+        records.truncate(if self.doubt == Doubt::Apps { 0 } else { EXPENDABLE_IMAGES_MAX });
+
+        let work = ImageWork::SetExpendable(records.iter().map(|it| it.image.clone()).collect());
+        self.effects.push_back(Effect::CallAgent(ImageCall { agent, work }));
     }
 
     fn check_holders(&mut self, now: Now, image: &BuiltImage) {
@@ -353,23 +416,25 @@ impl BuiltImages {
         now: Now,
         agent: &AgentId,
         request: &KeepImage,
-        result: Result<Vec<StoredImage>, String>,
+        result: Result<ImageAnswer, String>,
         store: &mut Store,
     ) -> Result<BuiltImage, ImageError> {
         let not_kept = |cause| ImageError::NotKept { agent: self.directory.name(agent), cause };
-        let is_requested = |stored: &StoredImage| {
-            stored.image.role() == request.role && stored.image.name() == request.name
+        let stored = match result.map_err(not_kept)? {
+            ImageAnswer::Kept(stored)
+                if stored.image.role() == request.role && stored.image.name() == request.name =>
+            {
+                stored
+            }
+            _ => return Err(not_kept("its answer names another image".to_owned())),
         };
-        let stored = result.map_err(not_kept)?.into_iter().find(is_requested);
-        let stored = stored.ok_or_else(|| not_kept("its answer names another image".to_owned()))?;
 
         let image = stored.image.clone();
         let mut record = match self.records.get(&image) {
             Some(known) => known.clone(),
             None => Record::new(stored, now.into()),
         };
-        let room = self.records.check_bytes(&record);
-        if let Err(error) = room.and_then(|()| self.records.check_count(&record, store)) {
+        if let Err(error) = self.make_room(&record, store) {
             self.calls.remove(agent.clone(), image);
             return Err(error);
         }
@@ -379,7 +444,41 @@ impl BuiltImages {
         self.insert(now, record, GRACE, store);
         self.add_holder(&image, agent, store);
         self.copies.forget(&image);
+
+        // The earlier builds that still wait for an app may give way now.
+        let namesakes = self.records.of_name(image.role(), image.name());
+        let waiting = namesakes.filter(|other| other.expires_at.is_some());
+        self.changed.extend(waiting.map(|other| other.image.clone()));
         Ok(image)
+    }
+
+    /// Removes the oldest expendable images of a team until its limits allow `record`. Removes
+    /// nothing for an image that would still be too large.
+    fn make_room(&mut self, record: &Record, store: &mut Store) -> Result<(), ImageError> {
+        let role = record.image.role();
+        loop {
+            let room = self.records.check_bytes(record);
+            let Err(error) = room.and_then(|()| self.records.check_count(record, store)) else {
+                return Ok(());
+            };
+
+            let can_help = match &error {
+                ImageError::OverLimit { added_bytes, used_bytes, bytes_max, .. } => {
+                    used_bytes + added_bytes - self.view().usage(role).expendable_bytes
+                        <= *bytes_max
+                }
+                error => matches!(error, ImageError::TooManyImages { .. }),
+            };
+            let expendable = self.view().expendable_of(role);
+            let oldest = expendable.iter().find(|other| other.image != record.image);
+            match oldest.map(|other| other.image.clone()) {
+                Some(image) if can_help && self.doubt != Doubt::Apps => {
+                    self.delete(&image, store);
+                    self.changed.insert(image);
+                }
+                _ => return Err(error),
+            }
+        }
     }
 
     /// Stores a record, and gives its image time to get an app.
@@ -415,7 +514,12 @@ impl BuiltImages {
         self.changed.insert(image.clone());
 
         match result {
-            Ok(()) if self.records.get(&image).is_some() => self.add_holder(&image, &agent, store),
+            Ok(()) if self.records.get(&image).is_some() => {
+                self.add_holder(&image, &agent, store);
+                if self.expendables.contains(&image) {
+                    self.expendables.renew(now, agent);
+                }
+            }
             Ok(()) => self.calls.remove(agent, image),
             Err(cause) => {
                 let error = format!("{}: {cause}", self.directory.name(&agent));
@@ -437,6 +541,9 @@ impl BuiltImages {
         if self.directory.get(agent).is_none() {
             return;
         }
+
+        let has_images = !images.is_empty();
+        let was_checked = self.checks.is_checked(agent);
 
         // The images in an agent's first list may be those of a cluster whose masters were lost.
         let is_first_list = self.checks.note_list(agent, store);
@@ -462,6 +569,11 @@ impl BuiltImages {
             self.records.edit(&image, store, |record| record.remove_holder(agent));
             self.changed.insert(image);
         }
+
+        // The agent may have restarted, or have a list of the previous leader.
+        if self.has_expendable(agent) || (has_images && !was_checked) {
+            self.expendables.renew(now, agent.clone());
+        }
     }
 
     /// Gives a listed image a record, if its role has room for that.
@@ -479,6 +591,9 @@ impl BuiltImages {
         }
 
         self.update_record(image, store);
+        if let Some(record) = self.records.get(image) {
+            self.expendables.set(now, record, self.is_expendable(record));
+        }
         let is_unneeded = self.records.get(image).is_some_and(|record| !self.is_needed(record));
         if is_unneeded && self.may_remove(image) {
             self.delete(image, store);
@@ -489,11 +604,12 @@ impl BuiltImages {
         let count = |state| record.map_or(0, |record| self.view().count_holders(record, state));
         let active = count(HolderState::Active);
         let sources = active + count(HolderState::Draining);
+        let is_short = active < self.view().full_copies(image);
 
-        if record.is_none() || active >= self.view().wanted_copies() {
+        if record.is_none() || active >= self.view().wanted_copies(image) {
             self.copies.forget(image);
         }
-        if active < COPIES && (record.is_some() || self.uses.is_current(image)) {
+        if is_short && (record.is_some() || self.uses.is_current(image)) {
             self.short.insert(image.clone());
         } else {
             self.short.remove(image);
@@ -503,7 +619,7 @@ impl BuiltImages {
         if self.keeps.awaits(image) {
             self.start_copies(now, image);
             self.end_keeps(image, store);
-        } else if active < COPIES && sources > 0 {
+        } else if is_short && sources > 0 {
             self.copies.enqueue(image.clone(), sources);
         }
     }
@@ -530,8 +646,32 @@ impl BuiltImages {
         });
     }
 
+    /// Returns whether an image may give way: only old releases name it, or it has waited for its
+    /// first app until the next build of its name.
+    fn is_expendable(&self, record: &Record) -> bool {
+        let image = &record.image;
+        let is_replaced = || {
+            let mut namesakes = self.records.of_name(image.role(), image.name());
+            record.task.is_some() && namesakes.any(|other| other.built_at > record.built_at)
+        };
+
+        let is_dispensable = if is_on(Bug::GivesUpRecentImages) {
+            !self.uses.is_current(image)
+        } else {
+            self.uses.is_dispensable(image)
+        };
+        is_dispensable
+            && !record.pinned
+            && !self.keeps.awaits(image)
+            && (record.expires_at.is_none() || is_replaced())
+    }
+
     fn is_needed(&self, record: &Record) -> bool {
         let image = &record.image;
+        if self.expendables.contains(image) && record.holders().is_empty() {
+            return false;
+        }
+
         let is_used = if is_on(Bug::RemovesImagesOfRollbacks) {
             self.uses.is_current(image)
         } else {
@@ -569,6 +709,7 @@ impl BuiltImages {
     fn delete(&mut self, image: &BuiltImage, store: &mut Store) {
         let Some(record) = self.records.remove(image, store) else { return };
         self.timers.set(Timer::Expiry(image.clone()), None);
+        self.expendables.forget(image);
         for agent in record.agents() {
             self.remove_copy(agent, image);
         }
@@ -589,6 +730,7 @@ impl BuiltImages {
             return;
         }
         let holders = view.addresses(image);
+        let full_copies = view.full_copies(image);
         let preferred = view.holders_of_predecessor(record);
 
         // A silent agent usually returns, but a build must not wait for that.
@@ -601,7 +743,7 @@ impl BuiltImages {
         let agents = record.agents().chain(self.copies.targets(image).cloned());
         let mut counted = Vec::from_iter(agents.filter(counts));
 
-        while counted.len() < COPIES && self.copies.pause(now, image).is_none() {
+        while counted.len() < full_copies && self.copies.pause(now, image).is_none() {
             let is_excluded =
                 |agent: &AgentId| record.has_holder(agent) || self.copies.has_tried(image, agent);
             let Some(target) = self.directory.choose(&counted, &preferred, is_excluded) else {

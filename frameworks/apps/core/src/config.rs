@@ -56,8 +56,8 @@ pub struct Config {
     /// Maximum size of a [`Batch`](crate::Batch). A value has at most half of this size.
     pub batch_bytes_max: usize,
     /// Maximum size of the built images of a top-level role and its sub-roles. Each blob counts
-    /// once, regardless of its copies.
-    pub image_bytes_max: usize,
+    /// once, regardless of its copies. The default is a share of the agents' disks.
+    pub image_bytes_max: Option<usize>,
     /// The secret from which the tokens of gangs are derived. It must be random, and independent of
     /// the scheduler's seed, which the ids of tasks give away.
     pub token_key: [u8; 16],
@@ -100,7 +100,7 @@ impl Default for Config {
             gang_reserve_for: Duration::from_secs(3600),
             stored_bytes_max: 200 << 20,
             batch_bytes_max: 4 << 20,
-            image_bytes_max: 20 << 30,
+            image_bytes_max: None,
             token_key: [0; 16],
         }
     }

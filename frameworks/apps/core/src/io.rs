@@ -12,8 +12,8 @@ use mezzo_proto::v1;
 use mezzo_types::{AgentId, FrameworkId, OfferId, Uuid16};
 
 use crate::{
-    Claim, DeploymentId, DiskReading, Event, ImageAgents, ImageCall, ImageError, InstanceId,
-    Listing, Quotas, RequestLoad, StoredImage, Usage, VolumeId, WaitingTask,
+    Claim, DeploymentId, DiskReading, Event, ImageAgents, ImageAnswer, ImageCall, ImageError,
+    InstanceId, Listing, Quotas, RequestLoad, Usage, VolumeId, WaitingTask,
 };
 
 /// An event of the subscription. The framework needs the capabilities `PARTITION_AWARE`,
@@ -71,7 +71,7 @@ pub enum Input {
     /// [`image_agents`](crate::Scheduler::image_agents).
     ImageAgents(ImageAgents),
     /// The answer to [`Effect::CallAgent`], or the reason why the call has failed.
-    AgentAnswered(ImageCall, Result<Vec<StoredImage>, String>),
+    AgentAnswered(ImageCall, Result<ImageAnswer, String>),
     /// A router holds a request for the app. This starts one instance of a sleeping app, and
     /// changes no other app.
     Wake(PathId),

@@ -98,7 +98,7 @@ mod workloads;
 use mezzo_toolkit::calls;
 
 pub use autoscaler::{RequestLoad, TaskUsage, Usage};
-pub use built_images::{ImageAgents, ImageCall, ImageError, ImageWork, StoredImage};
+pub use built_images::{ImageAgents, ImageAnswer, ImageCall, ImageError, ImageWork, StoredImage};
 pub use catalog::{Catalog, Claim, DomainError, Group, GroupSettings};
 pub use config::Config;
 pub use deployments::Deployment;

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use mezzo_apps_model::project::{Outcome, Release, ReleaseId, ReleaseKind, ReleasedApp};
 use mezzo_apps_model::{App, PathId, Timestamp};
 
-use history::History;
+use history::{History, SUCCESSES_MIN};
 pub(crate) use record::{Reaction, Record};
 pub(crate) use undo::{Before, Undo};
 
@@ -114,8 +114,13 @@ impl Projects {
 
     /// Returns the versions that an app had before its open release, and in the last successes.
     pub fn versions(&self, app: &PathId) -> Vec<Timestamp> {
+        self.recent_versions(app, SUCCESSES_MIN)
+    }
+
+    /// Like [`versions`](Self::versions), for only the last `count` successes.
+    pub fn recent_versions(&self, app: &PathId, count: usize) -> Vec<Timestamp> {
         let open = self.open_release(app).and_then(|record| record.undo.get(app)?.version());
-        let successes = self.history_of(app).map(|history| history.successful_versions(app));
+        let successes = self.history_of(app).map(|history| history.successful_versions(app, count));
         open.into_iter().chain(successes.unwrap_or_default()).collect()
     }
 

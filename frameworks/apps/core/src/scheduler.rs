@@ -29,7 +29,7 @@ use mezzo_proto::v1::{self, TaskState};
 use mezzo_types::{Now, TaskId, is_terminal};
 
 use self::autoscaling::Measured;
-use crate::built_images::Use;
+use crate::built_images::{PROTECTED_RELEASES, Use};
 use crate::catalog::VersionCache;
 use crate::chronicle::{changes, failures};
 use crate::context::{Context, Engine};
@@ -431,11 +431,24 @@ impl Scheduler {
             let launchable =
                 workloads.get(id).into_iter().flat_map(|app| app.releases().launchable());
             let current = Vec::from_iter(launchable.chain(newest).map(|app| app.version));
+
+            // The first working release is the stable release, which is launchable.
+            let earlier = workloads.get(id).into_iter().flat_map(|app| app.releases().earlier());
+            let mut recent = projects.recent_versions(id, PROTECTED_RELEASES);
+            recent.extend(earlier.take(PROTECTED_RELEASES - 1));
+            // A removed app returns with its last definition.
+            recent.extend(catalog.last_definition(id).map(|app| app.version));
+
             for (version, image) in catalog.built_images(id) {
-                let reason = images.entry(image).or_insert(Use::Rollback);
-                if current.contains(version) {
-                    *reason = Use::Current;
-                }
+                let reason = if current.contains(version) {
+                    Use::Current
+                } else if recent.contains(version) {
+                    Use::Rollback
+                } else {
+                    Use::History
+                };
+                let strongest = images.entry(image).or_insert(reason);
+                *strongest = reason.min(*strongest);
             }
         }
         cx.images.set_uses(id, images);

@@ -264,10 +264,14 @@ pub struct Remove {
 /// A stored version of an app.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(ts_rs::TS))]
+#[serde(rename_all = "camelCase")]
 pub struct Version {
     pub version: Timestamp,
     /// True if the version's release has failed, or was undone before it had worked.
     pub failed: bool,
+    /// True if no agent keeps a built image of the version, so that no rollback can return to it.
+    #[serde(default)]
+    pub image_gone: bool,
 }
 
 /// A request to run a command once, with the definition of an app.

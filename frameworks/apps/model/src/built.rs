@@ -79,7 +79,7 @@ pub struct KeptImage {
     pub state: ImageState,
     pub holders: Vec<ImageHolder>,
     /// Number of copies that the image should have on active agents: three, or fewer in a smaller
-    /// cluster.
+    /// cluster. An image that may give way to new work needs one.
     pub wanted_copies: u32,
     /// The reason why the latest copy has failed, if trying other agents has not helped.
     pub copy_error: Option<String>,
@@ -152,6 +152,9 @@ pub struct ImageUsage {
     pub role: String,
     pub bytes: u64,
     pub bytes_max: u64,
+    /// The part of `bytes` that only old releases need, and that gives way to new images.
+    #[serde(default)]
+    pub expendable_bytes: u64,
 }
 
 /// An image that apps name and that no agent can serve.

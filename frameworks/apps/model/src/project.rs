@@ -138,6 +138,10 @@ pub struct Release {
     /// For a return, the apps that it has left alone.
     pub stayed: BTreeMap<PathId, Stay>,
     pub warnings: Vec<String>,
+    /// True if a return to the release needs a built image that no agent keeps. It is not stored.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[cfg_attr(test, ts(as = "Option<bool>", optional))]
+    pub image_gone: bool,
 }
 
 /// The request behind a [`Release`].

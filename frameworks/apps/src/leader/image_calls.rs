@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mezzo_apps_core::{ImageCall, ImageWork, StoredImage};
+use mezzo_apps_core::{ImageAnswer, ImageCall, ImageWork, StoredImage};
 use mezzo_apps_model::built::KeepImage;
 use mezzo_builds::{BuildTask, BuiltImageError};
 use mezzo_sdk::v1::agent::{KeepImageRequest, KeptImage};
@@ -28,7 +28,7 @@ enum CallError {
     Refused(String),
     #[error("{0}; make the image smaller, or have an administrator raise --image-storage-per-role")]
     TooLarge(String),
-    #[error("the agent cannot keep images; it needs Mezzo 0.3, and must run as root")]
+    #[error("the agent lacks this call; it needs the scheduler's version, and must run as root")]
     Unsupported,
     #[error(transparent)]
     Request(OperatorError),
@@ -49,12 +49,12 @@ impl From<OperatorError> for CallError {
     }
 }
 
-/// Returns the images in the agent's answer, or the reason for a failure.
+/// Returns the agent's answer, or the reason for a failure.
 pub(super) async fn run(
     directory: &Directory,
     master: &Master,
     call: &ImageCall,
-) -> Result<Vec<StoredImage>, String> {
+) -> Result<ImageAnswer, String> {
     let calling = async {
         let agent = in_time(ANSWER_TIMEOUT, directory.connect(master, &call.agent)).await?;
         ask(&agent, &call.work).await
@@ -67,25 +67,31 @@ pub(super) async fn run(
     })
 }
 
-async fn ask(agent: &Agent, work: &ImageWork) -> Result<Vec<StoredImage>, CallError> {
+async fn ask(agent: &Agent, work: &ImageWork) -> Result<ImageAnswer, CallError> {
     match work {
         ImageWork::Keep { request, bytes_max } => {
             let image = in_time(TRANSFER_TIMEOUT, keep(agent, request, *bytes_max)).await?;
-            Ok(vec![image])
+            Ok(ImageAnswer::Kept(image))
         }
         ImageWork::Copy { image, holders } => {
             let name = image.to_string();
             in_time(TRANSFER_TIMEOUT, agent.copy_image(&name, holders.clone())).await?;
-            Ok(Vec::new())
+            Ok(ImageAnswer::Done)
         }
         ImageWork::Remove(image) => {
             in_time(ANSWER_TIMEOUT, agent.remove_kept_image(&image.to_string())).await?;
-            Ok(Vec::new())
+            Ok(ImageAnswer::Done)
         }
         ImageWork::List => {
-            let images = in_time(ANSWER_TIMEOUT, agent.kept_images()).await?;
+            let list = in_time(ANSWER_TIMEOUT, agent.kept_images()).await?;
             // A newer agent may have names that this release cannot read. Those images stay.
-            Ok(images.into_iter().filter_map(|image| stored(image).ok()).collect())
+            let images = list.images.into_iter().filter_map(|image| stored(image).ok()).collect();
+            Ok(ImageAnswer::Listed { images, disk_bytes: list.disk_bytes })
+        }
+        ImageWork::SetExpendable(images) => {
+            let names = images.iter().map(ToString::to_string).collect();
+            let keeps_all = in_time(ANSWER_TIMEOUT, agent.set_expendable_images(names)).await?;
+            Ok(if keeps_all { ImageAnswer::Done } else { ImageAnswer::Lacking })
         }
     }
 }
@@ -128,5 +134,6 @@ fn describe(work: &ImageWork) -> String {
         ImageWork::Copy { image, .. } => format!("copy {image}"),
         ImageWork::Remove(image) => format!("remove {image}"),
         ImageWork::List => "list the built images".to_owned(),
+        ImageWork::SetExpendable(_) => "name the images of old releases".to_owned(),
     }
 }

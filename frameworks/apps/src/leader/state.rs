@@ -107,7 +107,9 @@ impl State {
             haproxy_group: flags.haproxy_group.clone(),
             default_router_settings: RouterSettings { tcp_ports, domain: None },
             deployments_max: flags.max_running_deployments,
-            image_bytes_max: flags.image_storage_per_role.try_into().unwrap_or(usize::MAX),
+            image_bytes_max: flags
+                .image_storage_per_role
+                .map(|bytes| bytes.try_into().unwrap_or(usize::MAX)),
             launch_timeout: flags.task_launch_timeout,
             token_key: uuid::Uuid::new_v4().into_bytes(),
             gang_reserve_after: flags.gang_reserve_after,

@@ -9,7 +9,8 @@ use crate::endpoint::MAX_MESSAGE_BYTES;
 use crate::error::OperatorError;
 use crate::v1::agent::built_images_client::BuiltImagesClient;
 use crate::v1::agent::{
-    CopyImageRequest, KeepImageRequest, KeptImage, ListKeptImagesRequest, RemoveKeptImageRequest,
+    CopyImageRequest, KeepImageRequest, KeptImage, ListKeptImagesRequest, ListKeptImagesResponse,
+    RemoveKeptImageRequest, SetExpendableImagesRequest,
 };
 
 impl Agent {
@@ -57,14 +58,25 @@ impl Agent {
         answer.map(drop).map_err(|status| self.status_error("RemoveKeptImage", status))
     }
 
-    /// Returns the built images that the agent keeps, of all roles.
+    /// Returns the built images that the agent keeps, of all roles, and the size of their disk.
     ///
     /// # Errors
     /// Returns an [`OperatorError`] if the agent refuses the call or the connection is lost.
-    pub async fn kept_images(&self) -> Result<Vec<KeptImage>, OperatorError> {
+    pub async fn kept_images(&self) -> Result<ListKeptImagesResponse, OperatorError> {
         let answer = self.built_images("ListKeptImages")?.list(ListKeptImagesRequest {}).await;
-        let answer = answer.map_err(|status| self.status_error("ListKeptImages", status))?;
-        Ok(answer.into_inner().images)
+        Ok(answer.map_err(|status| self.status_error("ListKeptImages", status))?.into_inner())
+    }
+
+    /// Lets the agent remove `images`, in this order, if other work needs their space within the
+    /// next two minutes. Returns whether the agent still keeps all of them.
+    ///
+    /// # Errors
+    /// Returns an [`OperatorError`] if the agent refuses the call or the connection is lost.
+    pub async fn set_expendable_images(&self, images: Vec<String>) -> Result<bool, OperatorError> {
+        let request = SetExpendableImagesRequest { images };
+        let answer = self.built_images("SetExpendableImages")?.set_expendable(request).await;
+        let answer = answer.map_err(|status| self.status_error("SetExpendableImages", status))?;
+        Ok(answer.into_inner().keeps_all)
     }
 
     fn built_images(

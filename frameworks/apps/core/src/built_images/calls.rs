@@ -24,15 +24,31 @@ pub struct ImageCall {
 /// The content of an [`ImageCall`].
 #[derive(Clone, Debug, PartialEq)]
 pub enum ImageWork {
-    /// Keeps the image of a build task, unless its blobs exceed `bytes_max`. The answer has that
-    /// image.
+    /// Keeps the image of a build task, unless its blobs exceed `bytes_max`.
     Keep { request: KeepImage, bytes_max: u64 },
     /// Keeps an image, which the agent downloads from `holders`. Each holder is `HOST:PORT`.
     Copy { image: BuiltImage, holders: Vec<String> },
     /// Stops keeping an image.
     Remove(BuiltImage),
-    /// The answer has all images that the agent keeps.
+    /// Lists all images that the agent keeps.
     List,
+    /// Lets the agent remove these images, in this order, when other work needs their space. This
+    /// call does not wait for other calls, which may be that work.
+    SetExpendable(Vec<BuiltImage>),
+}
+
+/// The answer to a successful [`ImageCall`].
+#[derive(Clone, Debug, PartialEq)]
+pub enum ImageAnswer {
+    Done,
+    Kept(StoredImage),
+    Listed {
+        images: Vec<StoredImage>,
+        /// Size of the file system that has the images. It is 0 if the agent does not say.
+        disk_bytes: u64,
+    },
+    /// The agent has taken its list of expendable images, but no longer keeps all of them.
+    Lacking,
 }
 
 /// An image as an agent describes it.
@@ -54,6 +70,7 @@ impl ImageWork {
                 (image.role(), image.name())
             }
             ImageWork::List => return true,
+            ImageWork::SetExpendable(_) => return false,
         };
         role == image.role() && name == image.name()
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use mezzo_types::{AgentId, Now};
 
-use super::calls::{Calls, ImageCall, ImageWork, StoredImage};
+use super::calls::{Calls, ImageAnswer, ImageCall, ImageWork};
 use super::directory::{Change, Directory};
 use crate::store::{Snapshot, Store, Table, hashed_name};
 use crate::timers::Timers;
@@ -118,12 +118,14 @@ impl Checks {
         &mut self,
         now: Now,
         ImageCall { agent, work }: &ImageCall,
-        result: &Result<Vec<StoredImage>, String>,
+        result: &Result<ImageAnswer, String>,
     ) {
         let deadline = match result {
+            Ok(ImageAnswer::Lacking) => now.mono_ns,
+            _ if matches!(work, ImageWork::SetExpendable(_)) => return,
             Err(_) => now.plus(SETTLING_TIME),
             Ok(_) if !self.is_settled(now) => self.settled_ns,
-            Ok(images) if *work == ImageWork::List && images.is_empty() => return,
+            Ok(ImageAnswer::Listed { images, .. }) if images.is_empty() => return,
             Ok(_) => now.plus(CHECK_INTERVAL),
         };
         self.timers.bring_forward(agent.clone(), deadline);

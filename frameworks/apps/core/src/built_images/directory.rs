@@ -113,6 +113,8 @@ pub(super) struct Directory {
     by_architecture: BTreeMap<Option<String>, BTreeSet<AgentId>>,
     /// The latest choice. The agents after it are next.
     last_chosen: Option<AgentId>,
+    /// The size of each disk that an agent has reported, in bytes.
+    disks: BTreeMap<AgentId, u64>,
 }
 
 impl Directory {
@@ -142,6 +144,7 @@ impl Directory {
 
         for (id, former) in old {
             self.remove_from_indexes(&id, &former);
+            self.disks.remove(&id);
             changes.push(Change { agent: id, has_returned: false });
         }
         self.listed = Some(listed);
@@ -192,6 +195,22 @@ impl Directory {
 
     pub fn active_count(&self) -> usize {
         self.active.values().map(BTreeSet::len).sum()
+    }
+
+    pub fn set_disk(&mut self, id: &AgentId, bytes: u64) {
+        if bytes > 0 && self.get(id).is_some() {
+            self.disks.insert(id.clone(), bytes);
+        }
+    }
+
+    /// Returns the size of all disks, divided by the number of copies that an image has there. An
+    /// agent that has not reported yet counts with the average.
+    pub fn capacity_bytes(&self, copies: usize) -> Option<u64> {
+        let sum = self.disks.values().copied().fold(0, u64::saturating_add);
+        let average = sum.checked_div(self.disks.len() as u64)?;
+
+        let agents = self.listed.as_ref()?.0.len() as u64;
+        Some(average.saturating_mul(agents) / agents.min(copies as u64))
     }
 
     /// Returns the registered agents whose architecture fails the test.

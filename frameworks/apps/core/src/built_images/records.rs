@@ -140,15 +140,19 @@ pub(super) struct Records {
 }
 
 impl Records {
-    pub fn new(bytes_max: usize) -> Records {
+    pub fn new() -> Records {
         Records {
             by_image: BTreeMap::new(),
             by_name: BTreeMap::new(),
             by_agent: BTreeMap::new(),
             blobs: BTreeMap::new(),
-            bytes: Budget::per_holder(bytes_max),
+            bytes: Budget::per_holder(usize::MAX),
             counts: Budget::per_holder(IMAGES_MAX),
         }
+    }
+
+    pub fn set_bytes_max(&mut self, bytes_max: usize) {
+        self.bytes.max_per_holder = bytes_max;
     }
 
     pub fn restore(&mut self, snapshot: &mut Snapshot, store: &mut Store) {
@@ -185,16 +189,27 @@ impl Records {
         self.by_agent.get(agent).into_iter().flatten()
     }
 
-    /// Returns the usage of the top-level role of `role`.
+    /// Returns the usage of the top-level role of `role`, as if no image could give way.
     pub fn usage(&self, role: &str) -> ImageUsage {
         let role = top_level_role(role).to_owned();
         let bytes = self.bytes.usage(&role) as u64;
-        ImageUsage { role, bytes, bytes_max: self.bytes.max_per_holder as u64 }
+        let bytes_max = self.bytes.max_per_holder as u64;
+        ImageUsage { role, bytes, bytes_max, expendable_bytes: 0 }
     }
 
-    pub fn usages(&self) -> Vec<ImageUsage> {
-        let roles = BTreeSet::from_iter(self.by_name.keys().map(|(role, _)| top_level_role(role)));
-        roles.into_iter().map(|role| self.usage(role)).collect()
+    pub fn teams(&self) -> BTreeSet<&str> {
+        self.by_name.keys().map(|(role, _)| top_level_role(role)).collect()
+    }
+
+    /// Returns the size of the blobs that only these images have.
+    pub fn own_bytes<'a>(&self, records: impl Iterator<Item = &'a Record>) -> u64 {
+        let mut counts: BTreeMap<BlobKey, usize> = BTreeMap::new();
+        for (key, _) in records.flat_map(Record::charged_blobs) {
+            *counts.entry(key).or_default() += 1;
+        }
+
+        let blobs = counts.iter().filter_map(|(key, count)| Some((self.blobs.get(key)?, *count)));
+        blobs.filter(|(blob, count)| blob.images == *count).map(|(blob, _)| blob.bytes as u64).sum()
     }
 
     /// Checks that the role has room for the blobs of a record that it does not have yet.
@@ -205,7 +220,7 @@ impl Records {
             return Ok(());
         }
 
-        let ImageUsage { role, bytes: used_bytes, bytes_max } = self.usage(record.image.role());
+        let ImageUsage { role, bytes: used_bytes, bytes_max, .. } = self.usage(record.image.role());
         Err(ImageError::OverLimit { role, added_bytes: added_bytes as u64, used_bytes, bytes_max })
     }
 

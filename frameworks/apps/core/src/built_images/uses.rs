@@ -5,13 +5,15 @@ use std::collections::BTreeMap;
 use mezzo_apps_model::PathId;
 use mezzo_builds::BuiltImage;
 
-/// The reason why an app needs an image.
-#[derive(Clone, Copy, Debug, PartialEq)]
+/// The reason why an app needs an image, from the strongest to the weakest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Use {
     /// The app's newest release names the image, or a release that may stand in for it.
     Current,
-    /// Only another stored version names the image.
+    /// One of the last working releases names the image.
     Rollback,
+    /// Only an older or a failed release names the image, which may give way to new work.
+    History,
 }
 
 #[derive(Default)]
@@ -56,6 +58,16 @@ impl Uses {
 
     pub fn is_current(&self, image: &BuiltImage) -> bool {
         self.apps(image, Use::Current).next().is_some()
+    }
+
+    /// Returns whether no app has a stronger reason for an image than [`Use::History`].
+    pub fn is_dispensable(&self, image: &BuiltImage) -> bool {
+        self.by_image.get(image).into_iter().flatten().all(|(_, reason)| *reason == Use::History)
+    }
+
+    /// Returns the apps that need an image only for a rollback, however far back.
+    pub fn rollbacks(&self, image: &BuiltImage) -> impl Iterator<Item = &PathId> + use<'_> {
+        self.apps(image, Use::Rollback).chain(self.apps(image, Use::History))
     }
 
     pub fn get(&self, app: &PathId, image: &BuiltImage) -> Option<Use> {

@@ -11,10 +11,11 @@ use mezzo_apps_model::{App, PathId, Timestamp};
 use mezzo_builds::BuiltImage;
 use mezzo_proto::v1;
 use mezzo_toolkit::{AgentProfile, Mismatch};
-use mezzo_types::AgentId;
+use mezzo_types::{AgentId, top_level_role};
 
 use super::copies::Copies;
 use super::directory::Directory;
+use super::expendables::Expendables;
 use super::records::{Holder, Record, Records};
 use super::uses::{Use, Uses};
 use super::{COPIES, COPIES_MIN, ImageAgents, ImageError};
@@ -29,6 +30,7 @@ pub(crate) struct ImageView<'a> {
     pub(super) uses: &'a Uses,
     pub(super) directory: &'a Directory,
     pub(super) copies: &'a Copies,
+    pub(super) expendables: &'a Expendables,
     pub(super) short: &'a BTreeSet<BuiltImage>,
 }
 
@@ -72,12 +74,21 @@ impl<'a> ImageView<'a> {
         records.map(|record| self.describe(record)).collect()
     }
 
+    /// Returns the usage of the top-level role of `role`.
     pub fn usage(self, role: &str) -> ImageUsage {
-        self.records.usage(role)
+        let expendable_bytes = self.records.own_bytes(self.expendable_of(role).into_iter());
+        ImageUsage { expendable_bytes, ..self.records.usage(role) }
     }
 
     pub fn usages(self) -> Vec<ImageUsage> {
-        self.records.usages()
+        self.records.teams().into_iter().map(|team| self.usage(team)).collect()
+    }
+
+    /// Returns the expendable images of the top-level role of `role`, oldest first.
+    pub(super) fn expendable_of(self, role: &str) -> Vec<&'a Record> {
+        let team = top_level_role(role);
+        let images = self.expendables.iter().filter(|image| top_level_role(image.role()) == team);
+        self.expendables.oldest_first(self.records, images)
     }
 
     /// Looks an image up by its sources. Of several images, the image of `deployed` wins, and
@@ -93,7 +104,8 @@ impl<'a> ImageView<'a> {
         let SourceQuery { role, name, source_hash, .. } = query;
         let stays = |record: &Record| {
             let has_time = record.expires_at.is_some_and(|end| end.since(time) >= LOOKUP_MARGIN);
-            has_time || record.pinned || self.uses.contains(&record.image)
+            let is_kept = has_time || record.pinned || self.uses.contains(&record.image);
+            is_kept && !self.expendables.contains(&record.image)
         };
         let is_deployed = |record: &Record| {
             deployed.into_iter().flat_map(App::built_images).any(|image| image == record.image)
@@ -138,10 +150,10 @@ impl<'a> ImageView<'a> {
             built_at: record.built_at,
             state,
             holders: self.holders(record),
-            wanted_copies: self.wanted_copies() as u32,
+            wanted_copies: self.wanted_copies(image) as u32,
             copy_error: if state == ImageState::Complete { None } else { copy_error },
             used_by: self.uses.apps(image, Use::Current).cloned().collect(),
-            kept_for: self.uses.apps(image, Use::Rollback).cloned().collect(),
+            kept_for: self.uses.rollbacks(image).cloned().collect(),
             pinned: record.pinned,
             expires_at: if is_kept_anyway { None } else { record.expires_at },
         }
@@ -178,14 +190,22 @@ impl<'a> ImageView<'a> {
         record.agents().any(|agent| self.directory.state(&agent).serves())
     }
 
-    pub(super) fn wanted_copies(self) -> usize {
-        self.directory.active_count().min(COPIES)
+    /// Returns the number of copies that an image should have in a large cluster. A copy that has
+    /// given way must not return, so an expendable image gets a new copy only for its last one.
+    pub(super) fn full_copies(self, image: &BuiltImage) -> usize {
+        if self.expendables.contains(image) { 1 } else { COPIES }
+    }
+
+    pub(super) fn wanted_copies(self, image: &BuiltImage) -> usize {
+        self.directory.active_count().min(self.full_copies(image))
     }
 
     fn state(self, record: &Record) -> ImageState {
         if !self.is_served(record) {
             ImageState::Lost
-        } else if self.count_holders(record, HolderState::Active) < self.wanted_copies() {
+        } else if self.count_holders(record, HolderState::Active)
+            < self.wanted_copies(&record.image)
+        {
             ImageState::Degraded
         } else {
             ImageState::Complete
@@ -231,6 +251,11 @@ impl<'a> ImageView<'a> {
     /// Returns whether an agent that answers has the image.
     pub fn is_available(self, image: &BuiltImage) -> bool {
         self.records.get(image).is_some_and(|record| self.is_served(record))
+    }
+
+    /// Returns whether no agent has the image, so that only a new build can bring it back.
+    pub fn is_gone(self, image: &BuiltImage) -> bool {
+        self.records.get(image).is_none_or(|record| record.holders().is_empty())
     }
 
     /// Returns whether the instances of an app may already run an image.

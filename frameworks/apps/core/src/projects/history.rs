@@ -13,7 +13,7 @@ use crate::Error;
 /// Number of releases that a project keeps.
 const RELEASES_MAX: usize = 20;
 /// Number of successful releases that are kept in any case, with their versions.
-const SUCCESSES_MIN: usize = 5;
+pub(super) const SUCCESSES_MIN: usize = 5;
 
 pub(crate) struct History<'a> {
     project: PathId,
@@ -117,9 +117,9 @@ impl<'a> History<'a> {
         Ok(undo)
     }
 
-    /// Returns the replaced versions that an app had in the last successful releases.
-    pub(super) fn successful_versions(&self, app: &PathId) -> Vec<Timestamp> {
-        let oldest = successes(self.iter()).nth(SUCCESSES_MIN - 1).unwrap_or(0);
+    /// Returns the replaced versions that an app had in the last `count` successful releases.
+    pub(super) fn successful_versions(&self, app: &PathId, count: usize) -> Vec<Timestamp> {
+        let oldest = successes(self.iter()).nth(count - 1).unwrap_or(0);
 
         let mut versions = Vec::new();
         let mut next_change = None;

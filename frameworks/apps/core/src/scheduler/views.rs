@@ -120,7 +120,8 @@ impl Scheduler {
             });
 
             let failed = is_undone || has_failed_project || failing == Some(release);
-            versions.push(api::Version { version: app.version, failed });
+            let image_gone = self.is_image_gone(id, app.version);
+            versions.push(api::Version { version: app.version, failed, image_gone });
             oldest_later_release = oldest_later_release.into_iter().chain([release]).min();
         }
         versions
@@ -135,6 +136,12 @@ impl Scheduler {
         let shared = sets.iter().filter(|set| set.apps().any(|member| member.id == app.id));
         let ids = shared.flat_map(VolumeSet::apps).map(|member| &member.id).chain([&app.id]);
         ids.filter_map(|id| self.catalog.app(id)).collect()
+    }
+
+    /// Returns whether no agent keeps a built image of this version of an app.
+    fn is_image_gone(&self, id: &PathId, version: Timestamp) -> bool {
+        let mut images = self.catalog.built_images(id);
+        images.any(|(own, image)| *own == version && self.cx.images.view().is_gone(image))
     }
 
     /// Returns whether an app has no ready instance, although it is neither stopped, asleep nor
@@ -272,8 +279,19 @@ impl Scheduler {
     pub fn project(&self, id: &PathId) -> Project {
         let holder = self.catalog.app(id).map(|_| self.projects.project_of(id).unwrap_or_default());
         let id = holder.unwrap_or_else(|| id.clone());
-        let releases =
-            self.projects.history(&id).iter().map(|record| record.release.clone()).collect();
+        let history = self.projects.history(&id);
+        let has_built_images = self.cx.images.view().apps_within(&id).next().is_some();
+
+        let releases = Vec::from_iter(history.iter().map(|record| {
+            let mut release = record.release.clone();
+            if has_built_images && let Ok(way_back) = history.way_back(release.number) {
+                release.image_gone = way_back.iter().any(|(app, undo)| {
+                    undo.version().is_some_and(|version| self.is_image_gone(app, version))
+                });
+            }
+            release
+        }));
+
         let inner = self.projects.inner(&id, &self.catalog);
         let rollback_target = self.default_target(&id, false).ok();
         Project { id, releases, inner, rollback_target }

@@ -38,6 +38,7 @@ fn each_deliberate_bug_of_images_breaks_its_invariant() {
     for (bug, invariant) in [
         (Bug::RemovesImagesOfRollbacks, "needed-stays"),
         (Bug::ReliesOnDrainedHolders, "three-copies"),
+        (Bug::GivesUpRecentImages, "recent-stays"),
         (Bug::KeepsOrphanedImages, "unneeded-vanishes"),
         (Bug::IgnoresRoleOfImage, "own-role"),
     ] {
@@ -84,10 +85,11 @@ fn simulate(seed: u64) {
 
 fn any_fault(world: &mut World) {
     let agent = world.below(AGENTS);
-    match world.below(8) {
+    match world.below(9) {
         0 => world.images.wipe(agent),
         1 => world.images.full = [agent, world.below(AGENTS)].into(),
         2 => world.fail_over(),
+        3 => world.images.give_way(agent, usize::MAX, &world.cluster),
         _ => fault(world),
     }
 }
@@ -143,10 +145,16 @@ fn check_copies(world: &World, drained: usize) {
         // with a new id get a day.
         let kept = world.scheduler.kept_image(&image);
         let is_needed = named.contains(&image)
-            || kept.is_some_and(|kept| !kept.kept_for.is_empty() || kept.expires_at.is_some());
+            || kept
+                .as_ref()
+                .is_some_and(|kept| !kept.kept_for.is_empty() || kept.expires_at.is_some());
         assert!(is_needed, "unneeded-vanishes: {image}");
 
         let holders = world.images.holders(&image);
-        assert!(holders.len() == 3 && !holders.contains(&drained), "three-copies: {holders:?}");
+        if kept.is_some_and(|kept| kept.wanted_copies == 1) {
+            assert!(holders.iter().any(|agent| *agent != drained), "one-copy: {holders:?}");
+        } else {
+            assert!(holders.len() == 3 && !holders.contains(&drained), "three-copies: {holders:?}");
+        }
     }
 }

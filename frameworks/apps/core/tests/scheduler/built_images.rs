@@ -382,7 +382,7 @@ fn unused_image_gets_an_hour_unless_it_is_the_latest_pinned_image() {
 
 #[test]
 fn role_at_its_limit_makes_room_by_giving_up_a_rollback() {
-    let image_bytes_max = (BASE_BYTES + 2 * OWN_BYTES) as usize;
+    let image_bytes_max = Some((BASE_BYTES + 2 * OWN_BYTES) as usize);
     let mut world = cluster(3, 0, Config { image_bytes_max, ..Config::default() });
     let [old, new] = [deploy(&mut world), deploy(&mut world)];
 
@@ -397,6 +397,76 @@ fn role_at_its_limit_makes_room_by_giving_up_a_rollback() {
     assert!(matches!(remove(&mut world, &old, false), Err(ImageError::NeededForRollback { .. })));
     remove(&mut world, &old, true).unwrap();
     assert!(try_build(&mut world, ROLE).is_ok());
+}
+
+fn gone_versions(world: &World) -> Vec<bool> {
+    let versions = world.scheduler.versions(&id("/web"));
+    versions.iter().rev().map(|version| version.image_gone).collect()
+}
+
+fn give_way_everywhere(world: &mut World, count: usize) {
+    for agent in 0..world.cluster.agents.len() {
+        world.images.give_way(agent, count, &world.cluster);
+    }
+    world.run(35.0);
+}
+
+#[test]
+fn images_behind_three_working_releases_give_way_oldest_first() {
+    let mut world = default_cluster(3);
+    let images = Vec::from_iter((0..6).map(|_| deploy(&mut world)));
+
+    give_way_everywhere(&mut world, 1);
+    assert_eq!(gone_versions(&world), [true, false, false, false, false, false]);
+
+    give_way_everywhere(&mut world, usize::MAX);
+    assert_eq!(gone_versions(&world), [true, true, true, false, false, false]);
+    assert_eq!(Vec::from_iter(world.images.all()), images[3..]);
+    assert_eq!(world.scheduler.kept_images().count(), 3);
+}
+
+#[test]
+fn copy_that_has_given_way_returns_only_for_a_rollback() {
+    let mut world = default_cluster(3);
+    let images = Vec::from_iter((0..4).map(|_| deploy(&mut world)));
+    let first = world.scheduler.versions(&id("/web")).last().unwrap().version;
+
+    world.images.give_way(0, 1, &world.cluster);
+    world.run(1000.0);
+    assert_eq!(world.images.holders(&images[0]), [1, 2]);
+    assert_eq!(state(&world, &images[0]), ImageState::Complete);
+
+    world.change(Change::RollBackApp(id("/web"), Some(first)));
+    world.run(0.2);
+    give_way_everywhere(&mut world, usize::MAX);
+    assert_eq!(world.images.holders(&images[0]), [0, 1, 2]);
+    assert_eq!(running_images(&world), [images[0].clone(), images[0].clone()]);
+}
+
+#[test]
+fn replaced_build_gives_way_but_the_latest_build_stays() {
+    let mut world = default_cluster(1);
+    let images = Vec::from_iter((0..3).map(|_| build(&mut world)));
+    world.scheduler.pin_image(world.now(), &images[0]).unwrap();
+    world.finish_round();
+    world.run(1.0);
+
+    give_way_everywhere(&mut world, usize::MAX);
+
+    assert_eq!(Vec::from_iter(world.images.all()), [images[0].clone(), images[2].clone()]);
+}
+
+#[test]
+fn role_has_half_of_the_disk_and_its_old_images_make_room() {
+    let mut world = default_cluster(3);
+    world.images.disk_bytes = 2 * (BASE_BYTES + 5 * OWN_BYTES);
+    world.images.has_role_limit = true;
+
+    let images = Vec::from_iter((0..8).map(|_| deploy(&mut world)));
+
+    assert_eq!(Vec::from_iter(world.images.all()), images[3..]);
+    let usage = &world.scheduler.image_usages()[0];
+    assert_eq!((usage.bytes, usage.expendable_bytes), (usage.bytes_max, 2 * OWN_BYTES));
 }
 
 #[test]

@@ -4,14 +4,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use mezzo_apps_core::{
-    ImageAgents, ImageCall, ImageError, ImageWork, Input, Pull, Scheduler, StoredImage,
+    Change, ImageAgents, ImageAnswer, ImageCall, ImageError, ImageWork, Input, Pull, Scheduler,
+    StoredImage,
 };
 use mezzo_apps_model::PathId;
 use mezzo_apps_model::built::{BuildTaskId, KeptImage, built_image};
-use mezzo_builds::BuiltImage;
+use mezzo_builds::{BuiltImage, EXPENDABLE_LEASE};
 use mezzo_proto::v1::task_status::Reason;
 use mezzo_proto::v1::{Image, TaskState};
-use mezzo_types::AgentId;
+use mezzo_types::{AgentId, Now};
 
 use crate::cluster::{Cluster, ROLE};
 
@@ -33,6 +34,10 @@ pub struct ImageStores {
     pub layouts: BTreeMap<String, StoredImage>,
     /// The agents that have no room for a copy.
     pub full: BTreeSet<usize>,
+    /// The size of each agent's disk; 0 if the agents do not report it.
+    pub disk_bytes: u64,
+    /// True if old images give way to the limit of their role.
+    pub has_role_limit: bool,
     /// The images that a user has removed by force.
     pub given_up: BTreeSet<BuiltImage>,
     pub outcomes: BTreeMap<BuildTaskId, Result<KeptImage, ImageError>>,
@@ -42,6 +47,8 @@ pub struct ImageStores {
     unpacked: BTreeSet<(usize, BuiltImage)>,
     /// Number of copies of each image that faults have destroyed.
     destroyed: BTreeMap<BuiltImage, usize>,
+    /// The images that each agent may remove, and the time at which it got that list.
+    expendable: BTreeMap<usize, (Vec<BuiltImage>, u64)>,
     running: Vec<RunningCall>,
     next_survey_ms: Option<u64>,
 }
@@ -64,6 +71,20 @@ impl ImageStores {
         self.unpacked.retain(|(own, _)| *own != agent);
     }
 
+    /// Lets other work take the space of up to `count` expendable images on an agent.
+    pub fn give_way(&mut self, agent: usize, count: usize, cluster: &Cluster) {
+        let Some((images, since_ms)) = self.expendable.get_mut(&agent) else { return };
+        if cluster.now_ms - *since_ms >= EXPENDABLE_LEASE.as_millis() as u64 {
+            return;
+        }
+
+        for image in images.drain(..count.min(images.len())) {
+            if self.kept.remove(&(agent, image.clone())).is_some() {
+                *self.destroyed.entry(image).or_default() += 1;
+            }
+        }
+    }
+
     /// Lets the shell's periodic survey of the agents run at this time.
     pub fn survey_at(&mut self, time_ms: u64) {
         self.next_survey_ms = Some(time_ms);
@@ -75,15 +96,21 @@ impl ImageStores {
         }
     }
 
-    pub fn start(&mut self, call: ImageCall, cluster: &Cluster, scheduler: &Scheduler) {
+    pub fn start(&mut self, call: ImageCall, cluster: &Cluster, scheduler: &Scheduler, now: Now) {
         if let ImageWork::Remove(image) = &call.work
             && named_images(scheduler).contains(image)
             && !self.given_up.contains(image)
+            && !(self.has_role_limit && !protected_images(scheduler, now).contains(image))
         {
             let own = position(&call.agent, cluster);
             let others = self.holders(image).into_iter().filter(|agent| Some(*agent) != own);
             let count = others.count() + self.destroyed_copies(image);
             assert!(count >= 3, "needed-stays: {image} would have {count} copies");
+        }
+
+        if let ImageWork::SetExpendable(images) = &call.work {
+            let protected = protected_images(scheduler, now);
+            assert!(!images.iter().any(|it| protected.contains(it)), "recent-stays: {images:?}");
         }
 
         let duration_ms = match call.work {
@@ -129,11 +156,7 @@ impl ImageStores {
         changed_agents(cluster, scheduler)
     }
 
-    fn carry_out(
-        &mut self,
-        call: &ImageCall,
-        cluster: &Cluster,
-    ) -> Result<Vec<StoredImage>, String> {
+    fn carry_out(&mut self, call: &ImageCall, cluster: &Cluster) -> Result<ImageAnswer, String> {
         let agent = position(&call.agent, cluster).filter(|own| !cluster.agents[*own].is_silent());
         let agent = agent.ok_or("no answer")?;
 
@@ -145,15 +168,22 @@ impl ImageStores {
             ImageWork::Copy { image, holders } => self.download(agent, image, holders, cluster)?,
             ImageWork::Remove(image) => {
                 self.kept.remove(&(agent, image.clone()));
-                return Ok(Vec::new());
+                return Ok(ImageAnswer::Done);
             }
             ImageWork::List => {
                 let own = self.kept.iter().filter(|((own, _), _)| *own == agent);
-                return Ok(own.map(|(_, stored)| stored.clone()).collect());
+                let images = own.map(|(_, stored)| stored.clone()).collect();
+                return Ok(ImageAnswer::Listed { images, disk_bytes: self.disk_bytes });
+            }
+            ImageWork::SetExpendable(images) => {
+                self.expendable.insert(agent, (images.clone(), cluster.now_ms));
+                let keeps_all =
+                    images.iter().all(|it| self.kept.contains_key(&(agent, it.clone())));
+                return Ok(if keeps_all { ImageAnswer::Done } else { ImageAnswer::Lacking });
             }
         };
         self.kept.insert((agent, added.image.clone()), added.clone());
-        Ok(vec![added])
+        Ok(ImageAnswer::Kept(added))
     }
 
     fn download(
@@ -230,6 +260,19 @@ pub fn named_images(scheduler: &Scheduler) -> BTreeSet<BuiltImage> {
         for version in catalog.versions(&app.id) {
             images.extend(catalog.app_version(&app.id, version).unwrap().built_images());
         }
+    }
+    images
+}
+
+/// Returns the images of each app's definition, and of the release to which a rollback would return.
+fn protected_images(scheduler: &Scheduler, now: Now) -> BTreeSet<BuiltImage> {
+    let mut images = BTreeSet::new();
+    for app in scheduler.catalog().apps(&PathId::root()) {
+        images.extend(app.built_images());
+
+        let plan = scheduler.plan(now, Change::RollBackApp(app.id.clone(), None)).ok();
+        let target = plan.and_then(|plan| plan.apps.get(&app.id)?.new.clone());
+        images.extend(target.iter().flat_map(|target| target.built_images()));
     }
     images
 }

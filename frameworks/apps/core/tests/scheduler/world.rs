@@ -663,7 +663,9 @@ impl World {
                 self.cluster.events.push_back(Input::Examined(examination, answer));
             }
             Effect::ListAgents => self.images.survey_at(self.cluster.now_ms),
-            Effect::CallAgent(call) => self.images.start(call, &self.cluster, &self.scheduler),
+            Effect::CallAgent(call) => {
+                self.images.start(call, &self.cluster, &self.scheduler, self.now())
+            }
             Effect::ImageKept(task, result) => self.images.end_build(task, result),
             Effect::ReadQuotas => self.deliver(Input::Quotas(self.cluster.quotas())),
             Effect::ReadListing => self.cluster.events.push_back(Input::Listing(self.listing())),

@@ -1,0 +1,98 @@
+//! The images that give way to new work, and the calls that tell their holders.
+//!
+//! Only an agent knows when its disk needs room, and it cannot wait for the scheduler then. So each
+//! holder gets its list beforehand. The list lapses unless it is renewed, because an agent that the
+//! scheduler cannot reach would not learn that a rollback needs such an image again.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use mezzo_builds::{BuiltImage, EXPENDABLE_LEASE};
+use mezzo_types::{AgentId, Now};
+
+use super::records::{Record, Records};
+use crate::timers::Timers;
+
+/// Time between two lists. Their answers also show which images have given way.
+const RENEWAL_INTERVAL: Duration = Duration::from_secs(EXPENDABLE_LEASE.as_secs() / 4);
+
+#[derive(Default)]
+pub(super) struct Expendables {
+    images: BTreeSet<BuiltImage>,
+    /// The next list of each agent.
+    timers: Timers<AgentId>,
+    /// The agents with a running call. A second call could overtake it.
+    calling: BTreeSet<AgentId>,
+    /// The agents among those whose list has changed meanwhile.
+    outdated: BTreeSet<AgentId>,
+}
+
+impl Expendables {
+    pub fn contains(&self, image: &BuiltImage) -> bool {
+        self.images.contains(image)
+    }
+
+    /// Returns the records in the order in which their images give way.
+    pub fn oldest_first<'a>(
+        &self,
+        records: &'a Records,
+        images: impl Iterator<Item = &'a BuiltImage>,
+    ) -> Vec<&'a Record> {
+        let images = images.filter(|image| self.contains(image));
+        let mut found = Vec::from_iter(images.filter_map(|image| records.get(image)));
+        found.sort_by_key(|record| record.built_at);
+        found
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = &BuiltImage> {
+        self.images.iter()
+    }
+
+    pub fn set(&mut self, now: Now, record: &Record, is_expendable: bool) {
+        let has_changed = if is_expendable {
+            self.images.insert(record.image.clone())
+        } else {
+            self.images.remove(&record.image)
+        };
+
+        if has_changed {
+            for agent in record.agents() {
+                self.renew(now, agent);
+            }
+        }
+    }
+
+    /// Forgets an image that has no record any more.
+    pub fn forget(&mut self, image: &BuiltImage) {
+        self.images.remove(image);
+    }
+
+    /// Sends an agent its list as soon as possible.
+    pub fn renew(&mut self, now: Now, agent: AgentId) {
+        self.timers.bring_forward(agent, now.mono_ns);
+    }
+
+    /// Returns an agent that must get its list now. [`end_call`](Self::end_call) must follow.
+    pub fn pop_due(&mut self, now: Now) -> Option<AgentId> {
+        while let Some(agent) = self.timers.pop_due(now) {
+            if self.calling.insert(agent.clone()) {
+                return Some(agent);
+            }
+            self.outdated.insert(agent);
+        }
+        None
+    }
+
+    pub fn end_call(&mut self, now: Now, agent: AgentId, records: &Records) {
+        self.calling.remove(&agent);
+        if self.outdated.remove(&agent) {
+            self.renew(now, agent);
+        } else if records.on_agent(&agent).any(|image| self.contains(image)) {
+            self.timers.bring_forward(agent, now.plus(RENEWAL_INTERVAL));
+        }
+    }
+
+    pub fn poll_timeout(&self) -> Option<u64> {
+        self.timers.next_deadline()
+    }
+}

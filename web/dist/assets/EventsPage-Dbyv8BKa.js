@@ -1,1 +1,0 @@
-import{Yt as e,wt as n}from"./index-s4uCWxFi.js";import{t}from"./Journal-K3u0bzyb.js";var r=e();function i(){return r.jsx(n,{title:`Events`,command:`mezzo events`,children:r.jsx(t,{})})}export{i as default};
