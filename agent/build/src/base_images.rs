@@ -53,6 +53,7 @@ impl<'a> BaseImages<'a> {
         let options = ["--quiet", "--retry=1", "--policy=always", "--authfile", LOGINS_FILE];
         let arguments = [&options[..], &["--arch", architecture, &source]].concat();
 
+        let _lock = self.cache.protect_base_images().map_err(io_failure("lock the cache"))?;
         let id = self.buildah.call_for_image("pull", &arguments)?;
         self.cache.note_use(id).map_err(io_failure("write the cache"))?;
         self.cache.storage().config(id).map_err(io_failure("read a base image"))

@@ -13,14 +13,13 @@ use mezzo_builds::{BuildFailure, BuildRequest, BuildTask, FailureKind};
 
 use crate::base_images::LoginsHidden;
 use crate::buildah::Buildah;
-use crate::cache::Cache;
+use crate::cache::{Cache, STEP_REPOSITORY};
 use crate::diagnosis::{io_failure, step_failure};
 use crate::digest::{Digest, DigestWriter};
 use crate::files::{Filter, Root, Selection, Writer};
 use crate::plan::{Action, Copy, Files, Input, Location, MountKind, Source, Step};
 use crate::runner::Runner;
 
-const STEP_REPOSITORY: &str = "localhost/mezzo-step";
 const DOCUMENT_MODE: u32 = 0o644;
 
 /// The files that an action reads, for each of its inputs or mounts.

@@ -3,6 +3,7 @@
 //! | Path | Content |
 //! |---|---|
 //! | `lock` | Each build holds a shared lock. Without the exclusive lock, only unused results are removed |
+//! | `pulling` | Each pull of a base image holds a shared lock, because it reuses the layers of other base images |
 //! | `verified` | The id of the boot in which the layers were last verified |
 //! | `storage/` | Buildah's [`Storage`]. A build holds a shared lock on the directory of each image that it uses |
 //! | `layers/`, `layer-links/` | The compressed [`Layers`] |
@@ -26,10 +27,14 @@ use crate::layers::Layers;
 use crate::storage::{Layer, Storage, StoredImage};
 
 const LOCK_FILE: &str = "lock";
+const PULLING_FILE: &str = "pulling";
 const VERIFIED_FILE: &str = "verified";
 const STORAGE_DIR: &str = "storage";
 const MOUNTS_DIR: &str = "mounts";
 const WORKSPACES_DIR: &str = "workspaces";
+
+/// The beginning of the name of each result of a step.
+pub const STEP_REPOSITORY: &str = "localhost/mezzo-step";
 
 /// Maximum number of cached steps. Buildah reads the list of all steps for each call.
 const IMAGES_MAX: usize = 512;
@@ -133,23 +138,41 @@ impl Cache {
         Ok(())
     }
 
+    /// Protects all base images while the returned file is open.
+    pub fn protect_base_images(&self) -> io::Result<File> {
+        let lock = File::create(self.directory.join(PULLING_FILE))?;
+        lock.lock_shared()?;
+        Ok(lock)
+    }
+
     /// Frees about `bytes` during a build, by removing the oldest results that no build uses.
     pub fn give_way(&self, remover: &impl ImageRemover, mut bytes: u64) -> io::Result<()> {
         let storage = self.storage();
         let layers = storage.layers()?;
+        let pulls = File::create(self.directory.join(PULLING_FILE))?;
+        let is_pulling = pulls.try_lock().is_err();
 
         let mut locks = Vec::new();
         let mut unused = Vec::new();
         for image in self.images_by_last_use()?.iter().rev() {
-            // A newer image may be a result that its build is about to lock.
             let directory = File::open(storage.image_dir(image.id))?;
-            if directory.metadata()?.modified()? >= self.opened || bytes == 0 {
-                break;
+            // A newer image may be a result that its build is about to lock.
+            let is_wanted = bytes > 0
+                && directory.metadata()?.modified()? < self.opened
+                && (!is_pulling || image.names.iter().any(|it| it.starts_with(STEP_REPOSITORY)));
+            if !is_wanted && !image.names.is_empty() {
+                continue;
             }
-            if directory.try_lock().is_ok() {
+
+            match directory.try_lock() {
+                // Buildah removes an image without a name together with its last child.
+                Err(_) if image.names.is_empty() => return Ok(()),
+                Err(_) => continue,
+                Ok(()) => locks.push(directory),
+            }
+            if is_wanted {
                 let top = layers.iter().find(|layer| Some(layer.id) == image.layer);
                 bytes = bytes.saturating_sub(top.map_or(0, |layer| self.bytes_of(layer)));
-                locks.push(directory);
                 unused.push(image.id);
             }
         }
@@ -405,6 +428,10 @@ mod tests {
 
         assert_eq!(removed(5), ["ver1", "ver3"].map(id_of));
         assert_eq!(removed(u64::MAX), ["ver1", "ver3", "ver4"].map(id_of));
+
+        // The images of this test are named like base images.
+        let _pull = build_at(5).protect_base_images().unwrap();
+        assert!(removed(u64::MAX).is_empty());
     }
 
     #[test]

@@ -47,7 +47,7 @@ pub struct Layer {
 pub struct StoredImage {
     pub id: Digest,
     #[serde(default)]
-    names: Vec<String>,
+    pub names: Vec<String>,
     /// The id of the top layer.
     pub layer: Option<Digest>,
 }
@@ -184,7 +184,10 @@ pub mod tests {
         let config = json!({"rootfs": {"diff_ids": [diff]}}).to_string();
         let name = format!("{}/={}", id.hex(), BASE64_STANDARD.encode(id.text()));
         write(&image_records.join(name), config.as_bytes());
-        append(&image_records.join("images.json"), json!({"id": id, "layer": id}));
+        append(
+            &image_records.join("images.json"),
+            json!({"id": id, "layer": id, "names": [content]}),
+        );
     }
 
     fn write(path: &Path, content: &[u8]) {

@@ -21,14 +21,17 @@ const NEGLIGIBLE_AMOUNTS_MAX: u64 = 16;
 /// Data that can be deleted without harm to a running container.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Cleanup {
-    /// Build caches that no build uses. They have the files of a build that has filled the disk.
-    BuildCaches,
+    /// Build caches that no build has used lately.
+    OldCaches,
     /// Images and cached files that were not used recently.
     OldImages,
     /// The built images that only old releases need.
     OldReleases,
     /// The unused steps in the cache of a running build, which only that build can remove.
     CachedSteps,
+    /// The other caches that no build uses. They have the files of a build that has filled the disk,
+    /// but also the layers of a build whose image the agent is about to keep.
+    RecentCaches,
     /// Sandboxes of ended containers.
     Sandboxes,
     /// Older output of running containers.
@@ -39,11 +42,12 @@ pub enum Cleanup {
 
 impl Cleanup {
     /// All kinds of data, cheapest first.
-    pub const ORDER: [Cleanup; 7] = [
-        Cleanup::BuildCaches,
+    pub const ORDER: [Cleanup; 8] = [
+        Cleanup::OldCaches,
         Cleanup::OldImages,
         Cleanup::OldReleases,
         Cleanup::CachedSteps,
+        Cleanup::RecentCaches,
         Cleanup::Sandboxes,
         Cleanup::Logs,
         Cleanup::RecentImages,
@@ -52,7 +56,7 @@ impl Cleanup {
     /// Returns whether the deletion goes on, although the last step has not gained on the writers.
     /// Data that can be made again gives way to them for as long as the disk can afford that race.
     pub fn outlasts(self, shortage: &Shortage) -> bool {
-        matches!(self, Cleanup::BuildCaches | Cleanup::OldImages | Cleanup::OldReleases)
+        matches!(self, Cleanup::OldCaches | Cleanup::OldImages | Cleanup::OldReleases)
             && !shortage.is_critical()
     }
 }

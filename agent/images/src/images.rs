@@ -287,6 +287,12 @@ impl Images {
             }
         }
 
+        // The pull for a rollback may overtake the scheduler's new list of expendable images.
+        if let Some(image) = reference.built().cloned() {
+            let store = Arc::clone(store);
+            blocking(move || store.kept.protect(&image)).await;
+        }
+
         let pull = Pull {
             config: self.0.config.clone(),
             store: store.clone(),

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use mezzo_agent_disk::{Cleanup, FileSystem, Shortage};
 use mezzo_agent_images::{Images, Recent};
+use mezzo_builds::BuildTask;
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::{sleep, timeout};
 
@@ -62,15 +63,11 @@ impl Cleaner<'_> {
     async fn delete(&mut self, kind: Cleanup, shortage: Shortage) -> bool {
         // The surplus covers the writes that happen meanwhile, and a shortage of inodes alone.
         let bytes = (shortage.missing + shortage.space.negligible()).bytes;
-        let disks = Arc::clone(self.disks);
         let images = self.images.clone();
-        let device = self.file_system.device;
 
         match kind {
-            Cleanup::BuildCaches => {
-                let delete = move || disks.volumes.delete_build_cache(device, Duration::ZERO);
-                self.delete_on_thread(kind, delete).await
-            }
+            Cleanup::OldCaches => self.delete_build_cache(kind, BuildTask::HANDOVER_TIME).await,
+            Cleanup::RecentCaches => self.delete_build_cache(kind, Duration::ZERO).await,
             Cleanup::OldImages | Cleanup::OldReleases | Cleanup::RecentImages
                 if !self.has_images() =>
             {
@@ -79,6 +76,8 @@ impl Cleaner<'_> {
             Cleanup::OldImages => {
                 self.delete_on_thread(kind, move || images.reclaim(bytes, Recent::Keep) > 0).await
             }
+            // A built image has only a few files.
+            Cleanup::OldReleases if shortage.missing.bytes == 0 => false,
             Cleanup::OldReleases => {
                 self.delete_on_thread(kind, move || images.remove_old_release()).await
             }
@@ -89,6 +88,13 @@ impl Cleaner<'_> {
                 self.delete_on_thread(kind, move || images.reclaim(bytes, Recent::Remove) > 0).await
             }
         }
+    }
+
+    async fn delete_build_cache(&mut self, kind: Cleanup, idle_time: Duration) -> bool {
+        let disks = Arc::clone(self.disks);
+        let device = self.file_system.device;
+        self.delete_on_thread(kind, move || disks.volumes.delete_build_cache(device, idle_time))
+            .await
     }
 
     fn has_images(&self) -> bool {

@@ -18,8 +18,9 @@ use crate::problems::Problems;
 
 /// Time for which the report stays if nothing changes. The work may just have been too large.
 const REPORT_TIME: Duration = Duration::from_hours(1);
-/// Maximum time for a failed build to end, and for the deletion of its files.
-const SETTLING_TIME: Duration = Duration::from_secs(15);
+/// Maximum time for a failed build to end, and for the deletion of its files. Its client waits
+/// for the report.
+const SETTLING_TIME: Duration = Duration::from_secs(3);
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The disk of the image store.

@@ -151,6 +151,11 @@ impl KeptStore {
         keeps_all
     }
 
+    /// Keeps an image from giving way until the next list, because it is needed again.
+    pub(crate) fn protect(&self, image: &BuiltImage) {
+        self.index.lock().expendable.withdraw(image);
+    }
+
     pub(crate) fn has_expendable(&self) -> bool {
         self.index.lock().expendable.oldest(Instant::now()).is_some()
     }

@@ -1,5 +1,6 @@
 //! Makes room for an image that arrives. Data gives way in the order of the agent's other cleanups:
-//! build caches, old unpacked images, the built images of old releases, and recent images.
+//! old build caches, old unpacked images, the built images of old releases, recent caches, and
+//! recent images.
 
 use std::error::Error;
 use std::time::Duration;

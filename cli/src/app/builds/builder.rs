@@ -39,7 +39,7 @@ const ARCHITECTURE: &str = "x86_64";
 const KILL_GRACE: Duration = Duration::from_secs(10);
 
 /// Time for which a build that has filled the disk waits for the agent's account of that disk.
-const ADVICE_TIMEOUT: Duration = Duration::from_secs(5);
+const ADVICE_TIMEOUT: Duration = Duration::from_secs(8);
 const ADVICE_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The flags that affect the task of a build, but not its image.

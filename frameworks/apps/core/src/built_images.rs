@@ -313,8 +313,8 @@ impl BuiltImages {
                 self.update_limit();
                 self.reconcile(now, &agent, images, store);
             }
-            (ImageWork::SetExpendable(_), _) => {
-                self.expendables.end_call(now, agent, &self.records)
+            (ImageWork::SetExpendable(_), result) => {
+                self.expendables.end_call(now, agent, result.is_err(), &self.records);
             }
             (ImageWork::List | ImageWork::Remove(_), _) => {}
         }
@@ -462,14 +462,14 @@ impl BuiltImages {
                 return Ok(());
             };
 
+            let expendable = self.view().expendable_of(role);
             let can_help = match &error {
                 ImageError::OverLimit { added_bytes, used_bytes, bytes_max, .. } => {
-                    used_bytes + added_bytes - self.view().usage(role).expendable_bytes
-                        <= *bytes_max
+                    let freed_bytes = self.records.own_bytes(&expendable, Some(record));
+                    used_bytes + added_bytes - freed_bytes <= *bytes_max
                 }
                 error => matches!(error, ImageError::TooManyImages { .. }),
             };
-            let expendable = self.view().expendable_of(role);
             let oldest = expendable.iter().find(|other| other.image != record.image);
             match oldest.map(|other| other.image.clone()) {
                 Some(image) if can_help && self.doubt != Doubt::Apps => {
@@ -567,6 +567,7 @@ impl BuiltImages {
 
         for image in missing {
             self.records.edit(&image, store, |record| record.remove_holder(agent));
+            self.expendables.note_loss(&image);
             self.changed.insert(image);
         }
 

@@ -4,7 +4,7 @@
 //! holder gets its list beforehand. The list lapses unless it is renewed, because an agent that the
 //! scheduler cannot reach would not learn that a rollback needs such an image again.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use mezzo_builds::{BuiltImage, EXPENDABLE_LEASE};
@@ -15,10 +15,17 @@ use crate::timers::Timers;
 
 /// Time between two lists. Their answers also show which images have given way.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(EXPENDABLE_LEASE.as_secs() / 4);
+/// Time after a failed call, while the agent's list may name an image that is needed again.
+const RETRY_DELAY: Duration = Duration::from_secs(2);
 
 #[derive(Default)]
 pub(super) struct Expendables {
     images: BTreeSet<BuiltImage>,
+    /// The images among those of which a copy has given way.
+    displaced: BTreeSet<BuiltImage>,
+    /// The agents whose list may name an image that is needed again, each with the monotonic time
+    /// at which that list lapses.
+    misinformed: BTreeMap<AgentId, u64>,
     /// The next list of each agent.
     timers: Timers<AgentId>,
     /// The agents with a running call. A second call could overtake it.
@@ -49,22 +56,38 @@ impl Expendables {
     }
 
     pub fn set(&mut self, now: Now, record: &Record, is_expendable: bool) {
-        let has_changed = if is_expendable {
-            self.images.insert(record.image.clone())
-        } else {
-            self.images.remove(&record.image)
-        };
+        if self.contains(&record.image) == is_expendable {
+            return;
+        }
 
-        if has_changed {
-            for agent in record.agents() {
-                self.renew(now, agent);
-            }
+        if is_expendable {
+            self.images.insert(record.image.clone());
+        } else {
+            self.forget(&record.image);
+            self.misinformed.extend(record.agents().map(|it| (it, now.plus(EXPENDABLE_LEASE))));
+        }
+        for agent in record.agents() {
+            self.renew(now, agent);
         }
     }
 
-    /// Forgets an image that has no record any more.
+    /// Notes that an agent has lost its copy of an image.
+    pub fn note_loss(&mut self, image: &BuiltImage) {
+        if self.contains(image) {
+            self.displaced.insert(image.clone());
+        }
+    }
+
+    /// Returns the number of copies to restore if an image is expendable. Only its last copy is
+    /// replaced, and not even that once a copy has given way: a new copy would displace the next
+    /// image, which would then be copied in turn.
+    pub fn wanted_copies(&self, image: &BuiltImage) -> Option<usize> {
+        self.contains(image).then(|| usize::from(!self.displaced.contains(image)))
+    }
+
     pub fn forget(&mut self, image: &BuiltImage) {
         self.images.remove(image);
+        self.displaced.remove(image);
     }
 
     /// Sends an agent its list as soon as possible.
@@ -83,10 +106,18 @@ impl Expendables {
         None
     }
 
-    pub fn end_call(&mut self, now: Now, agent: AgentId, records: &Records) {
+    pub fn end_call(&mut self, now: Now, agent: AgentId, has_failed: bool, records: &Records) {
         self.calling.remove(&agent);
         if self.outdated.remove(&agent) {
-            self.renew(now, agent);
+            return self.renew(now, agent);
+        }
+
+        let lapse_ns = self.misinformed.remove(&agent).filter(|time| !now.reached(*time));
+        if let Some(lapse_ns) = lapse_ns
+            && has_failed
+        {
+            self.misinformed.insert(agent.clone(), lapse_ns);
+            self.timers.bring_forward(agent, now.plus(RETRY_DELAY));
         } else if records.on_agent(&agent).any(|image| self.contains(image)) {
             self.timers.bring_forward(agent, now.plus(RENEWAL_INTERVAL));
         }

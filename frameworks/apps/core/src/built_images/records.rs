@@ -201,11 +201,14 @@ impl Records {
         self.by_name.keys().map(|(role, _)| top_level_role(role)).collect()
     }
 
-    /// Returns the size of the blobs that only these images have.
-    pub fn own_bytes<'a>(&self, records: impl Iterator<Item = &'a Record>) -> u64 {
+    /// Returns the size of the blobs that only these images have, and that `new` does not need.
+    pub fn own_bytes(&self, records: &[&Record], new: Option<&Record>) -> u64 {
         let mut counts: BTreeMap<BlobKey, usize> = BTreeMap::new();
-        for (key, _) in records.flat_map(Record::charged_blobs) {
+        for (key, _) in records.iter().flat_map(|record| record.charged_blobs()) {
             *counts.entry(key).or_default() += 1;
+        }
+        for (key, _) in new.into_iter().flat_map(Record::keyed_blobs) {
+            counts.remove(&key);
         }
 
         let blobs = counts.iter().filter_map(|(key, count)| Some((self.blobs.get(key)?, *count)));

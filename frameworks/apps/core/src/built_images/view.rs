@@ -65,18 +65,20 @@ impl<'a> ImageView<'a> {
         lost.collect()
     }
 
-    /// Returns the images that have a copy on `agent`, and on no other active agent.
+    /// Returns the images that need a copy, and have it on `agent` but on no other active agent.
     pub fn only_on(self, agent: &AgentId) -> Vec<KeptImage> {
         let is_other_active =
             |other: AgentId| other != *agent && self.directory.state(&other) == HolderState::Active;
         let records = self.records.on_agent(agent).filter_map(|image| self.records.get(image));
-        let records = records.filter(|record| !record.agents().any(is_other_active));
+        let records = records.filter(|record| {
+            self.full_copies(&record.image) > 0 && !record.agents().any(is_other_active)
+        });
         records.map(|record| self.describe(record)).collect()
     }
 
     /// Returns the usage of the top-level role of `role`.
     pub fn usage(self, role: &str) -> ImageUsage {
-        let expendable_bytes = self.records.own_bytes(self.expendable_of(role).into_iter());
+        let expendable_bytes = self.records.own_bytes(&self.expendable_of(role), None);
         ImageUsage { expendable_bytes, ..self.records.usage(role) }
     }
 
@@ -190,10 +192,9 @@ impl<'a> ImageView<'a> {
         record.agents().any(|agent| self.directory.state(&agent).serves())
     }
 
-    /// Returns the number of copies that an image should have in a large cluster. A copy that has
-    /// given way must not return, so an expendable image gets a new copy only for its last one.
+    /// Returns the number of copies that an image should have in a large cluster.
     pub(super) fn full_copies(self, image: &BuiltImage) -> usize {
-        if self.expendables.contains(image) { 1 } else { COPIES }
+        self.expendables.wanted_copies(image).unwrap_or(COPIES)
     }
 
     pub(super) fn wanted_copies(self, image: &BuiltImage) -> usize {

@@ -151,8 +151,9 @@ fn check_copies(world: &World, drained: usize) {
         assert!(is_needed, "unneeded-vanishes: {image}");
 
         let holders = world.images.holders(&image);
-        if kept.is_some_and(|kept| kept.wanted_copies == 1) {
-            assert!(holders.iter().any(|agent| *agent != drained), "one-copy: {holders:?}");
+        if let Some(wanted @ ..3) = kept.map(|kept| kept.wanted_copies as usize) {
+            let remaining = holders.iter().filter(|agent| **agent != drained).count();
+            assert!(remaining >= wanted, "one-copy: {holders:?}");
         } else {
             assert!(holders.len() == 3 && !holders.contains(&drained), "three-copies: {holders:?}");
         }

@@ -444,6 +444,21 @@ fn copy_that_has_given_way_returns_only_for_a_rollback() {
 }
 
 #[test]
+fn drain_does_not_copy_an_image_again_that_has_given_way() {
+    let mut world = default_cluster(2);
+    let images = Vec::from_iter((0..4).map(|_| deploy(&mut world)));
+    world.cluster.set_draining(0, true);
+    world.run(30.0);
+
+    world.images.give_way(1, 1, &world.cluster);
+    world.run(100.0);
+
+    assert_eq!(world.images.holders(&images[0]), [0]);
+    let drained = world.cluster.agents[0].id.value.as_str().into();
+    assert!(world.scheduler.images_only_on(&drained).is_empty());
+}
+
+#[test]
 fn replaced_build_gives_way_but_the_latest_build_stays() {
     let mut world = default_cluster(1);
     let images = Vec::from_iter((0..3).map(|_| build(&mut world)));
