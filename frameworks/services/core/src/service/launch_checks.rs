@@ -11,10 +11,10 @@ use crate::node::Node;
 use crate::plan::{Consent, Plan, Step};
 use crate::{Effect, LaunchCheck, Operation};
 
-/// Time after which an agent that has refused is asked again. The step repeats its gate then.
+/// Time after which an agent that has refused is asked again.
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 
-/// Lets a step commit itself to a restart only after a fresh answer of the node's agent.
+/// Lets a restart go on only after a fresh answer of the node's agent.
 pub(super) fn await_consent(node: &Node, step: &mut Step, cx: &Context) -> Progress {
     if step.operation != Some(Operation::Restart) || !node.is_serving() {
         step.consent = Consent::Unasked;

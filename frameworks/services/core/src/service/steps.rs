@@ -132,10 +132,8 @@ impl Service {
                 }
             }
             (Action::Guard, Some(node)) if !plan.force => match self.guard(node, step) {
-                None if matches!(step.actions.front(), Some(Action::Commit)) => {
-                    await_consent(node, step, cx)
-                }
-                obstacle => obstacle.into(),
+                Some(obstacle) => Progress::Blocked(obstacle),
+                None => await_consent(node, step, cx),
             },
             (Action::Stop(_), Some(node)) if !plan.force => match self.guard_stop(node) {
                 Some(obstacle) => Progress::Blocked(obstacle),
