@@ -170,7 +170,7 @@ fn status_names_unkept_volumes_and_its_commands_keep_the_files() {
     for line in [
         "app update db -e A=1 --force",
         "app rebalance db",
-        "kill /db",
+        "kill db",
         "drain 127.0.0.1",
         "mark-agent-gone 127.0.0.1",
         "frameworks remove marathon",

@@ -104,7 +104,11 @@ fn running_images<'a>(
 }
 
 /// The apps whose tasks an action ends, and that may have files in such a `VOLUME`.
-pub(super) struct EndingApps(DeclarationQuery);
+pub(super) struct EndingApps {
+    query: DeclarationQuery,
+    /// A kill may be the remedy for an agent in trouble, so a failed inspection does not stop it.
+    is_kill: bool,
+}
 
 impl EndingApps {
     pub(super) fn find(state: &State, action: &Action) -> Self {
@@ -126,19 +130,21 @@ impl EndingApps {
         };
 
         let subjects = all_apps.iter().filter(runs_there).map(|app| subject(state, app)).collect();
-        Self(DeclarationQuery { subjects, all_apps })
+        let is_kill = matches!(action, Action::KillTask { .. });
+        Self { query: DeclarationQuery { subjects, all_apps }, is_kill }
     }
 
     /// Returns the harm of ending the tasks of each app.
     pub(super) async fn harms(mut self, node: &Node, master: &Master) -> Vec<(PathId, Harm)> {
-        let apps = Vec::from_iter(self.0.subjects.iter().map(|subject| Arc::clone(&subject.app)));
-        self.0.subjects.retain(|subject| subject.app.declared_image().is_none());
-        let inspected = self.0.run(node, master).await;
+        let apps =
+            Vec::from_iter(self.query.subjects.iter().map(|subject| Arc::clone(&subject.app)));
+        self.query.subjects.retain(|subject| subject.app.declared_image().is_none());
+        let inspected = self.query.run(node, master).await;
 
         let harms = apps.iter().filter_map(|app| {
             let harm = match app.declared_image().or(inspected.get(&app.id)) {
                 Some(image) => lost_files(app, image, None)?,
-                None => unchecked(&app.id),
+                None => unchecked(&app.id).requested_if(self.is_kill),
             };
             Some((app.id.clone(), harm))
         });
