@@ -21,6 +21,8 @@ use crate::{offline, output};
 
 /// A tmpfs with a file or a directory for each mount. Removing it removes all mounts and secrets.
 const MOUNTS_DIR: &str = "/run/mounts";
+/// A chroot gets the task's own /dev, so each command needs a new tmpfs here.
+const SHARED_MEMORY_DIR: &str = "/dev/shm";
 const SCRIPT: Ownership = Ownership { uid: 0, gid: 0, mode: 0o755 };
 /// The name of the machine in each `RUN`, as in BuildKit.
 const HOSTNAME: &str = "buildkitsandbox";
@@ -65,7 +67,10 @@ impl Runner<'_> {
         }
 
         remove_if_empty(root, &stubs).map_err(step_failure)?;
-        umount2(MOUNTS_DIR, MntFlags::MNT_DETACH).map_err(|error| step_failure(error.into()))
+        for directory in [MOUNTS_DIR, SHARED_MEMORY_DIR] {
+            umount2(directory, MntFlags::MNT_DETACH).map_err(|error| step_failure(error.into()))?;
+        }
+        Ok(())
     }
 
     fn set_variables(&self, run: &Run, command: &mut Command) {
@@ -112,6 +117,7 @@ impl Runner<'_> {
         root: &Root,
     ) -> io::Result<Vec<String>> {
         mount_tmpfs(Path::new(MOUNTS_DIR), "mode=0755")?;
+        mount_tmpfs(Path::new(SHARED_MEMORY_DIR), "mode=1777")?;
         if let Some((path, text)) = &run.script {
             // A chroot gets only the task's own /dev, in which nothing is executable.
             let path = Path::new(path);
