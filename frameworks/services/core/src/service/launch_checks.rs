@@ -11,11 +11,11 @@ use crate::node::Node;
 use crate::plan::{Consent, Plan, Step};
 use crate::{Effect, LaunchCheck, Operation};
 
-/// Time after which an agent that has refused is asked again.
+/// Time after which a blocked step asks the agent again.
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// Lets a restart go on only after a fresh answer of the node's agent.
-pub(super) fn await_consent(node: &Node, step: &mut Step, cx: &Context) -> Progress {
+pub(super) fn await_consent(node: &Node, step: &mut Step) -> Progress {
     if step.operation != Some(Operation::Restart) || !node.is_serving() {
         step.consent = Consent::Unasked;
         return Progress::Done;
@@ -24,14 +24,19 @@ pub(super) fn await_consent(node: &Node, step: &mut Step, cx: &Context) -> Progr
     match std::mem::take(&mut step.consent) {
         Consent::Answered(None) => return Progress::Done,
         Consent::Answered(Some(reason)) => {
-            step.retry_at_ns = cx.now.plus(RETRY_DELAY);
-            cx.wake_at(step.retry_at_ns);
             return Progress::Blocked(Obstacle::Refused(node.name.clone(), reason));
         }
         Consent::Unasked | Consent::Wanted => step.consent = Consent::Wanted,
         Consent::Asked => step.consent = Consent::Asked,
     }
     Progress::Underway
+}
+
+/// Delays a step that has got an answer, and must start over. Its next question would otherwise
+/// follow at once, and no other plan would get the turn.
+pub(super) fn ask_again_later(step: &mut Step, cx: &Context) {
+    step.retry_at_ns = cx.now.plus(RETRY_DELAY);
+    cx.wake_at(step.retry_at_ns);
 }
 
 impl Service {

@@ -4,12 +4,12 @@ use mezzo_toolkit::mark_gone_advice;
 
 use super::Service;
 use super::conditions::obstacle_of_agent;
-use super::launch_checks::await_consent;
+use super::launch_checks::{ask_again_later, await_consent};
 use crate::action::{Action, Invocation};
 use crate::context::Context;
 use crate::node::{Claim, Goal, Mode, Node, Stage};
 use crate::package::Hook;
-use crate::plan::{Header, Shortage, Step};
+use crate::plan::{Consent, Header, Shortage, Step};
 use crate::{Error, Operation, StepState};
 
 /// The result of an attempt to carry out an action.
@@ -66,6 +66,8 @@ impl From<Option<Obstacle>> for Progress {
 impl Service {
     /// Carries out actions until the step ends or has to wait.
     pub(super) fn drive(&mut self, plan: &Header, step: &mut Step, cx: &Context) {
+        let has_answer = matches!(step.consent, Consent::Answered(_));
+
         while step.state == StepState::Running {
             step.host = None;
             if let Err(error) = self.check_start(step, cx) {
@@ -93,6 +95,9 @@ impl Service {
                 Ok(Progress::Blocked(obstacle)) => {
                     step.actions.push_front(action);
                     step.wait(obstacle.to_string());
+                    if has_answer && !step.is_committed {
+                        ask_again_later(step, cx);
+                    }
                     return;
                 }
                 Err(error) => {
@@ -133,7 +138,7 @@ impl Service {
             }
             (Action::Guard, Some(node)) if !plan.force => match self.guard(node, step) {
                 Some(obstacle) => Progress::Blocked(obstacle),
-                None => await_consent(node, step, cx),
+                None => await_consent(node, step),
             },
             (Action::Stop(_), Some(node)) if !plan.force => match self.guard_stop(node) {
                 Some(obstacle) => Progress::Blocked(obstacle),

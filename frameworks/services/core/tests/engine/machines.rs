@@ -237,6 +237,21 @@ fn node_restarts_only_when_its_agent_would_start_it() {
 }
 
 #[test]
+fn restart_whose_gate_cannot_run_lets_an_update_go_ahead() {
+    let gate = r#"gate: [{any: meta, where: "parameters.version > 2", run: gate}]"#;
+    let mut world = World::new(0, &MANIFEST.replace("gate: gate", gate));
+    world.finish();
+    world.act(NodeAction::Restart, "data-1").unwrap();
+    world.wait(10);
+    assert!(!has_stopped_a_node(&world));
+
+    world.set("version", 2).unwrap();
+
+    world.run_until(|world| world.version("meta-1") == Some(2));
+    assert_eq!(world.version("data-1"), Some(1));
+}
+
+#[test]
 fn node_on_a_deactivated_agent_restarts_only_after_the_reactivation() {
     let mut world = World::deployed();
     let agent = world.agent_of("data-1");
