@@ -52,7 +52,7 @@ fn recover_from_dead_disk(shop: &mut Shop) -> Result<()> {
     let agent = shop.agent_of_database()?;
     let host = shop.machines.agents[agent].ip().to_string();
     destroy(shop, agent)?;
-    shop.machines.operator().run(&["mark-agent-gone", &host])?;
+    shop.machines.operator().run(&["mark-agent-gone", &host, "--delete-data"])?;
 
     shop.run("app restore shop/db --wait")?;
     shop.customers.write_off_since(backup);
