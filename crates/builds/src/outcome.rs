@@ -77,7 +77,7 @@ impl FailureKind {
 
     fn problem_and_remedy(self) -> (&'static str, &'static str) {
         match self {
-            FailureKind::Dockerfile => ("the Dockerfile failed", "see the output of the build"),
+            FailureKind::Dockerfile => ("the Dockerfile failed", "correct it, and build again"),
             FailureKind::BaseImage => (
                 "could not pull a base image",
                 "check its name, or log in to its registry with `mezzo secret login`",

@@ -6,8 +6,8 @@ use mezzo_builds::{BuildFailure, FailureKind};
 pub enum Error {
     #[error("unknown instruction {0}")]
     UnknownInstruction(String),
-    #[error("{keyword} has no flag --{flag}; remove it")]
-    UnknownFlag { keyword: String, flag: String },
+    #[error("{keyword} has no flag --{flag}; {remedy}")]
+    UnknownFlag { keyword: String, flag: String, remedy: String },
     #[error("write this instruction as {0}")]
     Usage(&'static str),
     #[error("invalid {what} {value:?}: {rule}")]

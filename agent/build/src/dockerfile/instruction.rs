@@ -115,12 +115,14 @@ impl Instruction {
 
     /// Refuses all flags that are not `known`.
     pub fn check_flags(&self, known: &[&str]) -> Result<(), Error> {
-        match self.flags.iter().find(|(name, _)| !known.contains(&name.as_str())) {
-            Some((flag, _)) => {
-                Err(Error::UnknownFlag { keyword: self.keyword.clone(), flag: flag.clone() })
-            }
-            None => Ok(()),
-        }
+        let unknown = self.flags.iter().find(|(name, _)| !known.contains(&name.as_str()));
+        let Some((flag, _)) = unknown else { return Ok(()) };
+
+        let remedy = match known {
+            [] => "remove it".to_owned(),
+            _ => format!("it has --{}", known.join(", --")),
+        };
+        Err(Error::UnknownFlag { keyword: self.keyword.clone(), flag: flag.clone(), remedy })
     }
 
     /// Returns the values of a flag that may be repeated.

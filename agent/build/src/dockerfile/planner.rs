@@ -386,7 +386,10 @@ mod tests {
         let nesting = format!("ENV A={}", "${A:-".repeat(100_000));
 
         for (text, reason) in [
-            ("# a\n\nCOPY \\\n --form=a b c", "line 4: COPY has no flag --form; remove it"),
+            (
+                "# a\n\nCOPY \\\n --form=a b c",
+                "line 4: COPY has no flag --form; it has --chmod, --chown, --exclude, --from, --link, --parents",
+            ),
             ("ADD git@example.org:a.git /a", "line 2: a Git repository as a source is not"),
             ("RUN --security=insecure a", "line 2: a privileged RUN is not supported; remove"),
             ("RUN --mount=type=ssh,required a", "pass a key with --mount=type=secret"),

@@ -179,7 +179,8 @@ impl MountOptions {
         match (names.has_secret(&id), self.switch("required")?) {
             (true, _) => {}
             (false, Some(true)) => {
-                return Err(Error::invalid("secret", &id, "pass it with --secret"));
+                let rule = "pass it with --build-secret, or with --secret of `mezzo images build`";
+                return Err(Error::invalid("secret", &id, rule));
             }
             (false, _) => return Ok(None),
         }

@@ -195,7 +195,8 @@ fn first_present(paths: impl IntoIterator<Item = PathBuf>) -> Option<PathBuf> {
 
 fn read_text(path: &Path) -> Result<String, SourceError> {
     let text = String::from_utf8(read_file(path)?);
-    Ok(text.map_err(io::Error::other).map_err(unreadable(path))?)
+    let text = text.map_err(|_| io::Error::other("it is not UTF-8; save it in that encoding"));
+    Ok(text.map_err(unreadable(path))?)
 }
 
 fn read_file(path: &Path) -> Result<Vec<u8>, SourceError> {
