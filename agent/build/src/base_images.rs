@@ -42,9 +42,14 @@ impl<'a> BaseImages<'a> {
     }
 
     fn find(&self, name: &str, architecture: &str) -> io::Result<Option<Image>> {
+        // An outdated image must not be protected: it loses its name, and should give way.
+        if self.is_refreshing {
+            return Ok(None);
+        }
+
         let Some(id) = self.cache.find(name)? else { return Ok(None) };
         let image = self.cache.storage().config(id)?;
-        Ok((!self.is_refreshing && image.architecture == architecture).then_some(image))
+        Ok((image.architecture == architecture).then_some(image))
     }
 
     fn download(&self, name: &str, architecture: &str) -> Result<Image, BuildFailure> {

@@ -275,6 +275,13 @@ impl Images {
         request: &PullRequest,
     ) -> Result<Image, PullError> {
         let reference = Arc::new(self.qualify(request.reference.clone()));
+
+        // The pull for a rollback may overtake the scheduler's new list of expendable images.
+        if let Some(image) = reference.built().cloned() {
+            let store = Arc::clone(store);
+            blocking(move || store.kept.protect(&image)).await;
+        }
+
         let access = Access::of(&request.role, request.credentials.as_deref());
         if !request.always_pull {
             let stored = match store.cached_image(&reference, access) {
@@ -285,12 +292,6 @@ impl Images {
             if let Some(image) = stored {
                 return Ok(image);
             }
-        }
-
-        // The pull for a rollback may overtake the scheduler's new list of expendable images.
-        if let Some(image) = reference.built().cloned() {
-            let store = Arc::clone(store);
-            blocking(move || store.kept.protect(&image)).await;
         }
 
         let pull = Pull {

@@ -16,6 +16,7 @@ mod layout;
 mod store;
 
 use std::fs::File;
+use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -97,7 +98,14 @@ impl KeptImages {
 
         blocking(move || {
             let _permit = permit;
-            keep_layout(store, &request, &layout)
+            keep_layout(Arc::clone(&store), &request, &layout).map_err(|error| match error {
+                KeepError::Read { source, .. }
+                    if source.kind() == ErrorKind::NotFound && store.is_nearly_full() =>
+                {
+                    KeepError::Displaced { advice: store.report_lack_of_room() }
+                }
+                error => error,
+            })
         })
         .await
     }

@@ -194,9 +194,9 @@ fn keep_error_status(error: &KeepError) -> Status {
         | KeepError::Read { .. }
         | KeepError::WrongContent { .. } => Status::invalid_argument(message),
         KeepError::TooLarge { .. } => Status::failed_precondition(message),
-        KeepError::DiskFull { .. } | KeepError::TooManyBlobs { .. } => {
-            Status::resource_exhausted(message)
-        }
+        KeepError::DiskFull { .. }
+        | KeepError::Displaced { .. }
+        | KeepError::TooManyBlobs { .. } => Status::resource_exhausted(message),
         KeepError::Download(_) | KeepError::Store(_) => Status::internal(message),
     }
 }

@@ -2,6 +2,8 @@
 
 use std::cmp::Reverse;
 use std::fmt;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
 
 use mezzo_agent_disk::{FileSystem, Space};
 use mezzo_agent_images::StoreUsage;
@@ -23,22 +25,12 @@ enum User {
     Other,
 }
 
-impl User {
-    fn name_and_remedy(self) -> (&'static str, &'static str) {
-        match self {
-            User::Volumes => ("volumes", "see `mezzo volumes`, and `mezzo app volumes rm`"),
-            User::BuiltImages => ("built images", "see `mezzo images ls`, and `mezzo images rm`"),
-            User::UnpackedImages => ("the images of tasks", "see `mezzo ps`, and `mezzo app rm`"),
-            User::Tasks => ("the files of tasks", "see `mezzo ps`, and `mezzo kill`"),
-            User::Other => ("other files of the machine", "find them there with `du -xh -d 3 /`"),
-        }
-    }
-}
-
 /// The users of a file system at their latest measurements, largest first. Displays as advice.
 pub(super) struct Occupancy {
     users: [(User, u64); 5],
     disk_bytes: u64,
+    reserve_bytes: u64,
+    mount_point: PathBuf,
 }
 
 impl Occupancy {
@@ -55,8 +47,9 @@ impl Occupancy {
             *sum += volume.usage().used_bytes.unwrap_or(0);
         }
 
-        let (disk_bytes, free_bytes) = Space::of(&file_system.path)
-            .map_or((0, 0), |space| (space.total.bytes, space.free.bytes));
+        let space = Space::of(&file_system.path).ok();
+        let (disk_bytes, free_bytes) = space.map_or((0, 0), |it| (it.total.bytes, it.free.bytes));
+        let reserve_bytes = space.map_or(0, |space| disks.options.reserve.amount(space).bytes);
         let StoreUsage { kept_bytes, unpacked_bytes } = store;
         let known = [free_bytes, cache_bytes, volume_bytes, kept_bytes, unpacked_bytes, task_bytes];
 
@@ -68,18 +61,39 @@ impl Occupancy {
             (User::Other, known.into_iter().fold(disk_bytes, u64::saturating_sub)),
         ];
         users.sort_by_key(|(_, bytes)| Reverse(*bytes));
-        Occupancy { users, disk_bytes }
+        Occupancy { users, disk_bytes, reserve_bytes, mount_point: mount_point(file_system) }
     }
+
+    fn name_and_remedy(&self, user: User) -> (&'static str, String) {
+        let see = |list: &str, remove: &str| format!("see `mezzo {list}`, and `mezzo {remove}`");
+        match user {
+            User::Volumes => ("volumes", see("volumes", "app volumes rm")),
+            User::BuiltImages => ("built images", see("images ls", "images rm")),
+            User::UnpackedImages => ("the images of tasks", see("ps", "app rm")),
+            User::Tasks => ("the files of tasks", see("ps", "kill")),
+            User::Other => {
+                ("other files", format!("run `du -xh -d 3 {}` there", self.mount_point.display()))
+            }
+        }
+    }
+}
+
+fn mount_point(file_system: &FileSystem) -> PathBuf {
+    let path = file_system.path.canonicalize().unwrap_or_else(|_| file_system.path.clone());
+    let is_on_it = |path: &&Path| path.metadata().is_ok_and(|it| it.dev() == file_system.device);
+    path.ancestors().take_while(is_on_it).last().unwrap_or(&path).to_owned()
 }
 
 impl fmt::Display for Occupancy {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "enlarge the disk of {}, or free space", bytes(self.disk_bytes))?;
+        let (disk, reserve) = (bytes(self.disk_bytes), bytes(self.reserve_bytes));
+        write!(formatter, "enlarge the disk of {disk}, of which {reserve} must stay free, ")?;
+        write!(formatter, "or free space")?;
 
         let largest = self.users.iter().take(USERS_MAX).filter(|(_, size)| *size > 0);
         for (index, (user, size)) in largest.enumerate() {
             let separator = if index == 0 { ":" } else { "," };
-            let (name, remedy) = user.name_and_remedy();
+            let (name, remedy) = self.name_and_remedy(*user);
             write!(formatter, "{separator} {name} take {} ({remedy})", bytes(*size))?;
         }
         Ok(())

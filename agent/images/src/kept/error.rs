@@ -47,6 +47,9 @@ pub enum KeepError {
     )]
     DiskFull { size_bytes: u64, advice: String },
 
+    #[error("the disk is full, so the agent has deleted the build's files; {advice}")]
+    Displaced { advice: String },
+
     #[error(
         "the images of role '{role}' and its subroles have too many layers on this agent; remove \
          some images with `mezzo images rm`"

@@ -60,6 +60,14 @@ impl ImageStore {
         StoreUsage { kept_bytes: self.kept.bytes(), unpacked_bytes }
     }
 
+    /// Returns whether so little is free that data may just have given way to the reserve.
+    pub(crate) fn is_nearly_full(&self) -> bool {
+        let Ok(space) = self.space() else { return false };
+        let reserve_bytes = self.disk_reserve_bytes;
+        reserve_bytes > 0
+            && space.available < reserve_bytes.saturating_add(working_room(space.total))
+    }
+
     /// Notes that an image has not fit, and returns the advice for its error.
     pub(crate) fn report_lack_of_room(&self) -> String {
         match &self.space_source {

@@ -90,6 +90,15 @@ async fn knowing_a_digest_gives_no_content_of_another_role() {
 }
 
 #[tokio::test]
+async fn vanished_files_of_a_build_are_blamed_on_a_full_disk() {
+    let agent = Agent::with_config(|config| config.disk_reserve_bytes = 1 << 60);
+    let mut image = version("1");
+    image.blobs.clear();
+
+    assert_fails(keep(&agent, "shop", &image).await, "the disk is full");
+}
+
+#[tokio::test]
 async fn refused_layout_leaves_nothing() {
     let agent = Agent::new();
     let image = version("1");

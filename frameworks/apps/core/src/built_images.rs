@@ -571,8 +571,10 @@ impl BuiltImages {
             self.changed.insert(image);
         }
 
-        // The agent may have restarted, or have a list of the previous leader.
-        if self.has_expendable(agent) || (has_images && !was_checked) {
+        // The agent may have a list of the previous leader, or may have restarted.
+        if has_images && !was_checked {
+            self.expendables.correct(now, agent.clone());
+        } else if self.has_expendable(agent) {
             self.expendables.renew(now, agent.clone());
         }
     }

@@ -64,11 +64,16 @@ impl Expendables {
             self.images.insert(record.image.clone());
         } else {
             self.forget(&record.image);
-            self.misinformed.extend(record.agents().map(|it| (it, now.plus(EXPENDABLE_LEASE))));
         }
         for agent in record.agents() {
-            self.renew(now, agent);
+            if is_expendable { self.renew(now, agent) } else { self.correct(now, agent) }
         }
+    }
+
+    /// Renews a list that may name a needed image. Failed calls are soon repeated.
+    pub fn correct(&mut self, now: Now, agent: AgentId) {
+        self.misinformed.insert(agent.clone(), now.plus(EXPENDABLE_LEASE));
+        self.renew(now, agent);
     }
 
     /// Notes that an agent has lost its copy of an image.
