@@ -1,5 +1,5 @@
-//! The disk of the cache. The agent cannot trim a cache that is in use, and stops a build that takes
-//! the reserve. So the build itself lets the cache give way, before the agent has to act.
+//! The disk of the cache. The agent cannot trim a cache that is in use, and stops a build that
+//! takes the reserve. So the build itself lets the cache give way, before the agent has to act.
 
 use std::path::Path;
 use std::sync::mpsc::{self, RecvTimeoutError};

@@ -29,8 +29,8 @@ pub enum Cleanup {
     OldReleases,
     /// The unused steps in the cache of a running build, which only that build can remove.
     CachedSteps,
-    /// The other caches that no build uses. They have the files of a build that has filled the disk,
-    /// but also the layers of a build whose image the agent is about to keep.
+    /// The other caches that no build uses. They have the files of a build that has filled the
+    /// disk, but also the layers of a build whose image the agent is about to keep.
     RecentCaches,
     /// Sandboxes of ended containers.
     Sandboxes,

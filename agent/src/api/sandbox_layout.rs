@@ -54,7 +54,7 @@ impl Layout for SandboxLayout {
                 let work_dir = &self.files.work_dir;
                 let cache = named_path(work_dir, &self.task.role, BuildTask::CACHE_VOLUME);
                 let layer = open_regular_file(&cache, &format!("{}/{hex}", BuildTask::LAYERS_DIR))?;
-                // The next build may remove the file now. After a failure, it stays a little longer.
+                // The next build may remove the file now. After a failure, it just stays longer.
                 let _ = layer.set_modified(UNIX_EPOCH);
                 Ok(layer)
             }

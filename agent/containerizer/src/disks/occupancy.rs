@@ -86,7 +86,8 @@ fn mount_point(file_system: &FileSystem) -> PathBuf {
 
 impl fmt::Display for Occupancy {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (disk, reserve) = (bytes(self.disk_bytes), bytes(self.reserve_bytes));
+        let disk = bytes(self.disk_bytes);
+        let reserve = bytes(self.reserve_bytes);
         write!(formatter, "enlarge the disk of {disk}, of which {reserve} must stay free, ")?;
         write!(formatter, "or free space")?;
 

@@ -44,7 +44,7 @@ pub enum Input {
     /// The versions of the storages of [`storage_roles`](crate::Scheduler::storage_roles).
     /// `None` if the role has no storage.
     Storages(BTreeMap<String, Option<StorageVersion>>),
-    /// The answer to [`Effect::CheckLaunch`]: the agent's reason for a refusal, if it has given one.
+    /// The answer to [`Effect::CheckLaunch`]: the agent's reason for a refusal, if any.
     LaunchChecked(LaunchCheck, Option<String>),
 }
 

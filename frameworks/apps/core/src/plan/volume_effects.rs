@@ -188,8 +188,8 @@ impl<'a> VolumeEffects<'a> {
         Some(harm.remedy(remedy).implied_by_force())
     }
 
-    /// Names the volumes without whose data an app would start: a `VOLUME` that its new image lacks,
-    /// or a volume whose path gets an empty volume, for example after a typing error.
+    /// Names the volumes without whose data an app would start: a `VOLUME` that its new image
+    /// lacks, or a volume whose path gets an empty volume, for example after a typing error.
     fn left_volumes(&self) -> Option<Harm> {
         let used = self
             .volumes

@@ -264,7 +264,7 @@ pub fn named_images(scheduler: &Scheduler) -> BTreeSet<BuiltImage> {
     images
 }
 
-/// Returns the images of each app's definition, and of the release to which a rollback would return.
+/// Returns the images of each app's definition, and of the release that a rollback would restore.
 fn protected_images(scheduler: &Scheduler, now: Now) -> BTreeSet<BuiltImage> {
     let mut images = BTreeSet::new();
     for app in scheduler.catalog().apps(&PathId::root()) {
