@@ -64,18 +64,14 @@ pub(crate) async fn report_lack_of_room(disks: Arc<Disks>, images: Images, probl
     }
 }
 
+/// Returns when the files of the failed work no longer distort the account.
 async fn wait_for_failed_work(disks: &Disks, file_system: &FileSystem) {
     loop {
         sleep(CHECK_INTERVAL).await;
-        if is_settled(disks, file_system) {
+        if !disks.volumes.is_building(file_system.device) && !disks.volumes.is_removing() {
             return;
         }
     }
-}
-
-/// Returns whether the files of the failed work no longer distort the account.
-fn is_settled(disks: &Disks, file_system: &FileSystem) -> bool {
-    !disks.volumes.is_building(file_system.device) && !disks.volumes.is_removing()
 }
 
 /// Returns when a later image has fit, or a user has freed a fair amount of space.
@@ -85,23 +81,19 @@ async fn wait_for_remedy(
     file_system: &FileSystem,
     failed_at: Instant,
 ) {
-    let mut enough_bytes = None;
+    let Ok(before) = Space::of(&file_system.path) else { return };
+    let room_bytes = working_room(before.total.bytes);
+    // The agent may yet delete the failed build's own files, which is no remedy on a tight disk.
+    let tight_bytes = disks.options.reserve.amount(before).bytes.saturating_add(room_bytes);
+    let enough_bytes = before.free.bytes.max(tight_bytes).saturating_add(room_bytes);
 
     loop {
-        let Ok(space) = Space::of(&file_system.path) else { return };
-        if enough_bytes.is_none() && is_settled(disks, file_system) {
-            // The agent may yet delete the failed build's cache, which is no remedy.
-            let room_bytes = working_room(space.total.bytes);
-            let usual_bytes = disks.options.reserve.amount(space).bytes.saturating_add(room_bytes);
-            enough_bytes = Some(space.free.bytes.max(usual_bytes).saturating_add(room_bytes));
-        }
-
+        sleep(CHECK_INTERVAL).await;
         let images = images.clone();
         let kept_at = spawn_blocking(move || images.kept_at()).await.unwrap_or_default();
-        let has_room = enough_bytes.is_some_and(|bytes| space.free.bytes >= bytes);
+        let has_room = Space::of(&file_system.path).is_ok_and(|now| now.free.bytes >= enough_bytes);
         if has_room || kept_at > Some(failed_at) {
             return;
         }
-        sleep(CHECK_INTERVAL).await;
     }
 }
