@@ -114,7 +114,7 @@ impl Cleaner<'_> {
         is_deleted.unwrap_or(false)
     }
 
-    /// Gives the running builds time to trim their caches. Returns false if none of them runs.
+    /// Gives the running builds time to trim their caches. Returns false if no build runs.
     async fn wait_for_builds(&self) -> bool {
         let is_building = self.disks.volumes.is_building(self.file_system.device);
         let wait = async {

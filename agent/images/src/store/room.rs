@@ -46,7 +46,7 @@ impl ImageStore {
         Ok(true)
     }
 
-    /// Removes the oldest expendable image. Returns false if there is none, or after a failure.
+    /// Removes the oldest expendable image. Returns whether an image was removed.
     pub(crate) fn remove_old_release(&self) -> bool {
         self.kept.remove_expendable().unwrap_or_else(|error| {
             tracing::warn!(error = &error as &dyn Error, "could not remove an old release's image");

@@ -79,7 +79,7 @@ pub struct KeptImage {
     pub state: ImageState,
     pub holders: Vec<ImageHolder>,
     /// Number of copies that the image should have on active agents: three, or fewer in a smaller
-    /// cluster. An image that may give way to new work needs one, or none once it has begun to.
+    /// cluster. An expendable image needs one copy, and no copy after a copy has given way.
     pub wanted_copies: u32,
     /// The reason why the latest copy has failed, if trying other agents has not helped.
     pub copy_error: Option<String>,

@@ -136,7 +136,7 @@ pub(crate) enum Consent {
     Unasked,
     Wanted,
     Asked,
-    /// Has the reason for a refusal.
+    /// The agent's answer, which is the reason for a refusal, or `None` for consent.
     Answered(Option<String>),
 }
 
