@@ -188,6 +188,7 @@ impl Apps {
             Effect::TakeInventory => self.take_inventory(state, term).await,
             Effect::Pull(pull) => state.start_pull(pull, term),
             Effect::CheckLaunch(check) => state.check_launch(check, term),
+            Effect::CheckStop(check) => state.check_stop(check, term),
             Effect::Examine(examination) => state.examine(examination, term),
             Effect::ReadListing => state.read_listing(term),
             Effect::ReadServiceTasks => state.read_service_tasks(term),

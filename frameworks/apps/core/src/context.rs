@@ -232,6 +232,7 @@ impl Context {
                     | Effect::Examine(_)
                     | Effect::Pull(_)
                     | Effect::CheckLaunch(_)
+                    | Effect::CheckStop(_)
                     | Effect::ReadTraffic(_)
             )
         });

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use mezzo_apps_model::api::{RunCommand, StartRun, StartTransfer};
 use mezzo_apps_model::built::{BuildTaskId, KeptImage};
 use mezzo_apps_model::routing::{Counts, RouterSettings, Sample};
-use mezzo_apps_model::{App, Definitions, Direction, PathId, Timestamp};
+use mezzo_apps_model::{App, DeclaredImage, Definitions, Direction, PathId, Timestamp};
 use mezzo_journal::Report;
 use mezzo_proto::v1;
 use mezzo_types::{AgentId, FrameworkId, OfferId, Uuid16};
@@ -65,6 +65,8 @@ pub enum Input {
     Pulled(Pull, Result<(), String>),
     /// The answer to [`Effect::CheckLaunch`]: the agent's reason for a refusal, if any.
     LaunchChecked(LaunchCheck, Option<String>),
+    /// The answer to [`Effect::CheckStop`].
+    StopChecked(StopCheck, StopAnswer),
     /// The answer to [`Effect::Examine`]; `None` if the agent has not answered.
     Examined(Examination, Option<v1::agent::VolumeChanges>),
     /// The master's agents. The shell passes them whenever they differ from
@@ -96,6 +98,23 @@ pub struct Pull {
 pub struct LaunchCheck {
     pub app: Arc<App>,
     pub agent: AgentId,
+}
+
+/// The question what would follow if a backup, a restore or a move stopped the tasks of an app.
+#[derive(Clone, Debug)]
+pub struct StopCheck {
+    pub app: Arc<App>,
+    /// The agent on which the tasks would start again.
+    pub agent: AgentId,
+    pub needs_image: bool,
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct StopAnswer {
+    /// The reason why the agent would not launch the app.
+    pub refusal: Option<String>,
+    /// The settings of the app's image, if they are needed and known.
+    pub image: Option<DeclaredImage>,
 }
 
 /// The question what has changed in the volumes of an app's tasks on one agent.
@@ -255,6 +274,8 @@ pub enum Effect {
     Pull(Pull),
     /// Asks an agent about a launch. [`Input::LaunchChecked`] must follow in any case.
     CheckLaunch(LaunchCheck),
+    /// Asks an agent about an operation's stop. [`Input::StopChecked`] must follow in any case.
+    CheckStop(StopCheck),
     /// Asks an agent about the volumes of tasks. [`Input::Examined`] should follow.
     Examine(Examination),
     /// Asks the master for its agents. [`Input::ImageAgents`] follows if they have changed.

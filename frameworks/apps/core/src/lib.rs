@@ -106,7 +106,9 @@ pub use error::{Error, Immovable, Irreplaceable, Misfit, RestoreError, Violation
 pub use event::Event;
 pub use impact::harms_of_removing_secret;
 pub use instance::{ContainerTask, Goal, Health, Instance, InstanceId, Task};
-pub use io::{Batch, Change, Command, Effect, Examination, Input, LaunchCheck, Pull};
+pub use io::{
+    Batch, Change, Command, Effect, Examination, Input, LaunchCheck, Pull, StopAnswer, StopCheck,
+};
 pub use mezzo_toolkit::{AgentProfile, WaitingTask};
 pub use operations::{OperationError, OperationPlan, OperationRequest};
 pub use plan::{

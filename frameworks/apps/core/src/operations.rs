@@ -20,6 +20,7 @@ mod selector;
 mod set_work;
 mod standstill;
 mod step_run;
+mod stop_checks;
 mod storages;
 mod task_spec;
 mod turns;
@@ -50,13 +51,13 @@ use self::storages::Storages;
 use self::turns::Turns;
 use self::wait::Wait;
 use self::work::Work;
-use crate::Error;
 use crate::catalog::within;
 use crate::chronicle::operations as chronicle;
 use crate::context::Context;
 use crate::offer::Offer;
 use crate::store::{Snapshot, Table};
 use crate::timers::Timer;
+use crate::{Error, StopAnswer, StopCheck};
 
 /// Time for which clients can read the result of an operation.
 const RETENTION: Duration = Duration::from_secs(3600);
@@ -253,6 +254,15 @@ impl Operations {
             operation.reconcile(cx);
         }
         self.changed.insert(owner);
+    }
+
+    pub fn stop_checked(&mut self, check: &StopCheck, answer: &StopAnswer) {
+        for owner in &self.active {
+            for operation in self.by_owner.get_mut(owner).into_iter().flatten() {
+                operation.stop_checked(check, answer);
+            }
+        }
+        self.note_agents();
     }
 
     pub fn handle_schedule(&mut self, owner: PathId) {

@@ -225,6 +225,7 @@ impl Scheduler {
                     workload.launch_checked(&check, refusal, &mut self.cx);
                 });
             }
+            Input::StopChecked(check, answer) => self.operations.stop_checked(&check, &answer),
             Input::Examined(examination, answer) => {
                 for inspection in &mut self.inspections {
                     inspection.answer(&examination, answer.as_ref(), &self.cx);

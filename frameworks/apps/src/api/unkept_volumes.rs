@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use mezzo_apps_core::{Instance, Plan, Source, Transition};
-use mezzo_apps_model::{App, BackupMode, DeclaredImage, PathId, UnkeptVolumes, VolumeAudit};
+use mezzo_apps_model::{App, DeclaredImage, PathId, UnkeptVolumes, VolumeAudit};
 use mezzo_harms::{Action, Harm, HarmKind};
 use mezzo_sdk::Master;
 
@@ -40,16 +40,9 @@ pub(super) fn add_harms(state: &State, call: &Call, plan: &mut Plan) -> Result<(
 
     let changed = plan.apps.values().filter(|transition| ends_tasks(transition));
     let pruned = plan.pruned().filter_map(|id| state.core.catalog().app(id));
-    let scheduled = plan.apps.values().filter_map(with_new_stops);
-    let sharing = Vec::from_iter(scheduled.flat_map(|app| state.core.apps_sharing_volumes(app)));
-
     let ending = changed.filter_map(|transition| transition.old.as_ref()).chain(pruned);
-    let ending = BTreeMap::from_iter(ending.chain(sharing).map(|app| (&app.id, app)));
-    for (app, image) in running_images(state, call, ending.into_values())? {
-        let new = match plan.apps.get(&app.id) {
-            Some(transition) => transition.new.as_deref(),
-            None => plan.pruned().all(|id| *id != app.id).then_some(&*app),
-        };
+    for (app, image) in running_images(state, call, ending)? {
+        let new = plan.apps.get(&app.id).and_then(|transition| transition.new.as_deref());
         match image {
             // In a removal, the flag for this harm would also delete the app's volumes.
             Some(image) => {
@@ -156,15 +149,6 @@ fn ends_tasks(transition: &Transition) -> bool {
     let (Some(old), Some(new)) = (&transition.old, &transition.new) else { return true };
     // A resize in place replaces the tasks that cannot grow.
     new.instances < old.instances || !transition.keeps_release()
-}
-
-/// Returns the new definition if it begins a schedule of backups that stop instances.
-fn with_new_stops(transition: &Transition) -> Option<&Arc<App>> {
-    let stops = |app: &App| app.mezzo.backup.as_ref().is_some_and(|it| it.mode == BackupMode::Stop);
-    transition
-        .new
-        .as_ref()
-        .filter(|new| stops(new) && !transition.old.as_deref().is_some_and(stops))
 }
 
 fn unchecked(id: &PathId) -> Harm {

@@ -6,18 +6,19 @@ use std::time::Duration;
 
 use mezzo_apps_certificates::Certificates;
 use mezzo_apps_core::{
-    Config, Examination, ImageCall, Input, LaunchCheck, Pull, RestoreError, Scheduler,
+    Config, Examination, ImageCall, Input, LaunchCheck, Pull, RestoreError, Scheduler, StopAnswer,
+    StopCheck,
 };
 use mezzo_apps_model::built::{ImageReport, ImageState};
 use mezzo_apps_model::routing::{PortRanges, RouterSettings};
-use mezzo_apps_model::{PathId, Route, Settings};
+use mezzo_apps_model::{App, PathId, Route, Settings};
 use mezzo_apps_notifications::{Notifier, Round};
 use mezzo_router_protocol::{Update, WakeState};
 use mezzo_scheduler_shell::{Background, Clock, JournalFeed, Term, join_host_port};
 use mezzo_sdk::state::{Entry, StateError};
-use mezzo_sdk::{Event, v1};
+use mezzo_sdk::{Event, Master, v1};
 use mezzo_telemetry::chain;
-use mezzo_types::Now;
+use mezzo_types::{AgentId, Now};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -27,6 +28,7 @@ use super::storage_copies::StorageCopies;
 use super::subscribers::Subscribers;
 use super::usage::UsageReader;
 use super::{examinations, image_calls, pulls};
+use crate::declared_images::Subject;
 use crate::endpoints;
 use crate::health::{DrainedAgents, MastersBackupRecord};
 use crate::notifications::Sender;
@@ -245,12 +247,29 @@ impl State {
     }
 
     pub(super) fn check_launch(&mut self, check: LaunchCheck, term: &Term) {
+        let node = Arc::clone(&self.node);
         let master = term.master.clone();
-        let launch = check.app.launch_check(&self.node.flags.mesos_user);
         self.background.start(term, async move {
-            // Only a refusal delays a stop. The agent's condition shows its silence.
-            let answer = master.check_launch(&check.app.role, launch, &check.agent).await;
-            Some(Input::LaunchChecked(check, answer.unwrap_or_default()))
+            let refusal = refusal(&node, &master, &check.app, &check.agent).await;
+            Some(Input::LaunchChecked(check, refusal))
+        });
+    }
+
+    pub(super) fn check_stop(&mut self, check: StopCheck, term: &Term) {
+        let node = Arc::clone(&self.node);
+        let master = term.master.clone();
+        let all_apps = Vec::from_iter(self.core.catalog().apps(&PathId::root()).cloned());
+
+        self.background.start(term, async move {
+            let mut image = check.app.declared_image().cloned();
+            if check.needs_image && image.is_none() {
+                let subject =
+                    Subject { app: Arc::clone(&check.app), agent: Some(check.agent.clone()) };
+                image = node.declared_images.get(&master, &[subject], &all_apps).await.remove(0);
+            }
+
+            let refusal = refusal(&node, &master, &check.app, &check.agent).await;
+            Some(Input::StopChecked(check, StopAnswer { refusal, image }))
         });
     }
 
@@ -440,4 +459,11 @@ fn address_of(master: v1::MasterInfo) -> Option<String> {
 
 fn region_of(master: &v1::MasterInfo) -> Option<String> {
     Some(master.domain.as_ref()?.fault_domain.as_ref()?.region.name.clone())
+}
+
+/// Returns the reason why an agent would not launch `app`. Silence is no refusal, because the
+/// agent's condition shows it.
+async fn refusal(node: &Node, master: &Master, app: &App, agent: &AgentId) -> Option<String> {
+    let launch = app.launch_check(&node.flags.mesos_user);
+    master.check_launch(&app.role, launch, agent).await.unwrap_or_default()
 }

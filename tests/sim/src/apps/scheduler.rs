@@ -189,6 +189,9 @@ fn poll_apps(core: &mut apps::Scheduler, world: &mut World) -> Option<Effect> {
                 core.handle(now, Input::Quotas(Capacity::new(world).quota_usage()))
             }
             apps::Effect::CheckLaunch(check) => core.handle(now, Input::LaunchChecked(check, None)),
+            apps::Effect::CheckStop(check) => {
+                core.handle(now, Input::StopChecked(check, apps::StopAnswer::default()));
+            }
             // The simulated tasks write whenever they run.
             apps::Effect::Examine(examination) => {
                 let changes =

@@ -133,6 +133,8 @@ pub enum OperationError {
     PauseBroken,
     #[error("{0} has become unreachable; try again when it has returned")]
     Unreachable(String),
+    #[error("{app} keeps running, because {host} would not start it again: {reason}")]
+    WouldNotRestart { app: PathId, host: String, reason: String },
     #[error("gave up after {} s: {wait}", .limit.as_secs())]
     TimedOut { limit: Duration, wait: String },
     #[error("the volumes or the apps that use them have changed meanwhile; try again")]

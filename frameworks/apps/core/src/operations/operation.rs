@@ -21,7 +21,7 @@ use crate::context::Context;
 use crate::offer::Offer;
 use crate::store::{Store, Table, encode};
 use crate::timers::Timer;
-use crate::{Error, tenant};
+use crate::{Error, StopAnswer, StopCheck, tenant};
 
 /// The start of the ids of the steps' tasks, which continue with `OPERATION.NUMBER`.
 const TASK_PREFIX: &str = "operation-";
@@ -443,6 +443,12 @@ impl Operation {
             }
         }
         standing
+    }
+
+    pub fn stop_checked(&mut self, check: &StopCheck, answer: &StopAnswer) {
+        if let Work::Set(work) = &mut self.work {
+            work.stop_checked(check, answer);
+        }
     }
 
     /// Asks the master about the tasks.

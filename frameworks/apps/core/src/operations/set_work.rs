@@ -3,6 +3,8 @@
 //! A task of an app can write either to the old volumes or to the new volumes, never to both: the
 //! switch needs a set without tasks, and is stored in one batch with the end of the standstill.
 
+use std::sync::Arc;
+
 use mezzo_apps_model::backup::{
     Backup, DataSet, FailedBackup, Operation, OperationKind, Phase, RoleStorage,
 };
@@ -23,13 +25,14 @@ use super::saved_definitions::SavedDefinitions;
 use super::selector::Selector;
 use super::standstill::Standstill;
 use super::step_run::StepResult;
+use super::stop_checks::{Outcome, StopChecks};
 use super::storages::Storages;
 use super::task_spec::TaskSpec;
 use super::wait::Wait;
 use super::{OperationError, Parts, View};
 use crate::context::Context;
 use crate::offer::Offer;
-use crate::{Error, VolumeId, successors};
+use crate::{Error, StopAnswer, StopCheck, VolumeId, successors};
 
 /// Size of a set below which a loss causes no warning, because a few files decide that size.
 const LOSS_BYTES_MIN: u64 = 1 << 20;
@@ -77,9 +80,14 @@ pub(super) struct SetWork {
     to: Option<String>,
     backup: Option<Backup>,
     downtime: Option<Seconds>,
+    /// The reason why a backup pauses the apps, although its mode is to stop them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pause_reason: Option<String>,
     /// True from a sign of the client until the next review.
     #[serde(skip)]
     has_client: bool,
+    #[serde(skip)]
+    checks: StopChecks,
 }
 
 impl SetWork {
@@ -99,7 +107,9 @@ impl SetWork {
             to: None,
             backup: None,
             downtime: None,
+            pause_reason: None,
             has_client: false,
+            checks: StopChecks::default(),
         }
     }
 
@@ -121,6 +131,10 @@ impl SetWork {
             Purpose::Restore(_) => OperationKind::Restore,
             Purpose::Move(_) => OperationKind::Move,
         }
+    }
+
+    pub fn is_scheduled(&self) -> bool {
+        matches!(&self.purpose, Purpose::Backup(settings) if settings.kind == Kind::Scheduled)
     }
 
     /// Returns the phases that follow [`begin`](Self::begin).
@@ -280,7 +294,7 @@ impl SetWork {
         spec.is_standstill = self.standstill.is_in_effect();
 
         if let (Phase::Snapshotting, Purpose::Backup(settings)) = (phase, &self.purpose)
-            && settings.mode == BackupMode::Pause
+            && (settings.mode == BackupMode::Pause || self.pause_reason.is_some())
         {
             spec.pause = Some(settings.max_pause.0);
         }
@@ -375,9 +389,23 @@ impl SetWork {
         self.has_client = true;
     }
 
+    pub fn stop_checked(&mut self, check: &StopCheck, answer: &StopAnswer) {
+        if self.next_home().is_some_and(|agent| agent.id == check.agent) {
+            self.checks.answer(&check.app.id, answer);
+        }
+    }
+
+    /// Returns the agent on which the apps start again.
+    fn next_home(&self) -> Option<&AgentProfile> {
+        let [source, target] = self.agents();
+        target.or(source)
+    }
+
     /// Stops the set, unless that would be in vain, or the apps could not start again.
     fn stop(&mut self, data: &Data, parts: &mut Parts) -> Result<Option<Wait>, Error> {
+        // Any other wait makes the client's sign and the agent's answers stale.
         let has_client = std::mem::take(&mut self.has_client);
+        let mut checks = std::mem::take(&mut self.checks);
         let view = parts.view();
         let tasks = self.selector.tasks(view);
         if let Some(silent) = tasks.iter().find(|user| user.is_suspect() || user.is_out_of_touch())
@@ -415,6 +443,25 @@ impl SetWork {
                 let ready = tasks.iter().filter(|user| user.is_ready());
                 ready.map(|user| (user.id.app.clone(), user.index)).collect()
             };
+
+            let services = tasks.iter().filter(|user| user.app.mezzo.job.is_none());
+            let apps = Vec::from_iter(services.map(|user| Arc::clone(&user.app)));
+            let home = self.next_home().ok_or(OperationError::Changed)?;
+            match checks.review(&apps, home, self.is_scheduled(), parts.cx)? {
+                Outcome::Allowed => {}
+                Outcome::Unanswered => {
+                    let wait = Wait::Consent(home.name().to_owned());
+                    self.has_client = has_client;
+                    self.checks = checks;
+                    return Ok(Some(wait));
+                }
+                Outcome::LosesFiles(loss) => {
+                    self.pause_reason =
+                        Some(format!("the apps were paused instead of stopped, because {loss}"));
+                    return Ok(None);
+                }
+            }
+
             let kind = self.kind();
             self.standstill.lock(&self.selector, kind, parts.cx);
             self.standstill.begin(awaited, parts.cx.time());
@@ -514,7 +561,8 @@ impl SetWork {
         let earlier = ids.iter().filter_map(|id| cx.histories.get(id).last_backup);
         let loss = earlier.max_by_key(|old| old.bytes).and_then(|old| loss_warning(&old, &backup));
 
-        let warnings = Vec::from_iter([loss, backup.warning, omission].into_iter().flatten());
+        let warnings = [loss, backup.warning, omission, self.pause_reason.clone()];
+        let warnings = Vec::from_iter(warnings.into_iter().flatten());
         backup.warning = (!warnings.is_empty()).then(|| warnings.join("; "));
 
         for id in ids {

@@ -36,6 +36,8 @@ pub(super) enum Wait {
     ClientArrival,
     #[error("{0} does not answer")]
     Silent(String),
+    #[error("{0} has not confirmed yet that it would start the apps again")]
+    Consent(String),
     #[error("{0} is shutting down")]
     ShuttingDown(String),
     #[error("{0} is deactivated, and starts no tasks; `mezzo reactivate {0}` ends that")]
@@ -82,6 +84,7 @@ impl Wait {
             | Wait::Offer(_)
             | Wait::Result(_)
             | Wait::Silent(_)
+            | Wait::Consent(_)
             | Wait::ShuttingDown(_)
             | Wait::Deactivated(_)
             | Wait::Refusing(..) => Some(AGENT_LIMIT),

@@ -2,7 +2,7 @@
 
 use mezzo_apps_model::backup::{DataSet, OperationKind, Phase, RoleStorage};
 use mezzo_apps_model::{BackupMode, PathId};
-use mezzo_backups::{Action, Kind, Repository, SnapshotId};
+use mezzo_backups::{Action, Repository, SnapshotId};
 use mezzo_toolkit::AgentProfile;
 use serde::{Deserialize, Serialize};
 
@@ -92,9 +92,9 @@ impl Work {
 
     /// Returns whether the work is so frequent that the journal must not record it.
     pub fn is_routine(&self) -> bool {
-        match self.purpose() {
-            Some(Purpose::Backup(settings)) => settings.kind == Kind::Scheduled,
-            _ => self.kind() == OperationKind::Inspect,
+        match self {
+            Work::Access(_) => self.kind() == OperationKind::Inspect,
+            Work::Set(work) => work.is_scheduled(),
         }
     }
 

@@ -14,7 +14,7 @@ use mezzo_types::{AgentId, FrameworkId, Now};
 use super::Scheduler;
 use crate::impact::Forecast;
 use crate::projects::Record;
-use crate::sets::{Report, VolumeSet};
+use crate::sets::Report;
 use crate::volume_writers::Writer;
 use crate::workload::{Workload, counted};
 use crate::{
@@ -125,17 +125,6 @@ impl Scheduler {
             oldest_later_release = oldest_later_release.into_iter().chain([release]).min();
         }
         versions
-    }
-
-    /// Returns the stored apps that a backup of `app` stops, which include its stored definition.
-    pub fn apps_sharing_volumes(&self, app: &Arc<App>) -> Vec<&Arc<App>> {
-        let project = app.id.parent().unwrap_or_default();
-        let others = self.catalog.apps(&project).filter(|other| other.id != app.id);
-        let sets = VolumeSet::all(others.chain([app]).map(|member| (Arc::clone(member), 0)));
-
-        let shared = sets.iter().filter(|set| set.apps().any(|member| member.id == app.id));
-        let ids = shared.flat_map(VolumeSet::apps).map(|member| &member.id).chain([&app.id]);
-        ids.filter_map(|id| self.catalog.app(id)).collect()
     }
 
     /// Returns whether no agent keeps a built image of this version of an app.

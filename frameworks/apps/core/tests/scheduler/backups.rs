@@ -279,6 +279,27 @@ fn scheduled_backup_that_a_long_job_has_prevented_is_repeated_soon() {
 }
 
 #[test]
+fn scheduled_backup_pauses_an_app_whose_stop_might_lose_files() {
+    for (volume, is_down, warning) in [
+        (Some("/var/spool"), false, Some("/shop/db would lose the files in /var/spool")),
+        (None, true, Some("could not be checked")),
+        (None, false, None),
+    ] {
+        let mut world = running(&[scheduled(DB, json!({"cron": "@hourly", "mode": "stop"}))]);
+        add_storage(&mut world);
+        let old = world.ids(DB);
+        world.registry.volumes.extend(volume.map(str::to_owned));
+        world.registry.is_down = is_down;
+
+        world.run(1.5 * HOUR_SECONDS);
+
+        let actual = backups(&world).last_backup.unwrap().warning.unwrap_or_default();
+        assert!(warning.map_or(actual.is_empty(), |text| actual.contains(text)), "{actual}");
+        assert_eq!(world.ids(DB) == old, warning.is_some());
+    }
+}
+
+#[test]
 fn pass_whose_pause_has_not_held_is_never_committed() {
     for fault in [Fault::Hangs, Fault::LosesPause, Fault::IgnoresPause] {
         let mut world = shop();

@@ -2,15 +2,21 @@
 //!
 //! `no-stop-in-vain`: no update or restart stops an instance while every agent refuses launches.
 
-use mezzo_apps_core::{Change, LaunchCheck, OperationRequest};
-use mezzo_apps_model::BackupMode;
-use mezzo_apps_model::backup::StartBackup;
+use mezzo_apps_core::{Change, LaunchCheck, StopAnswer, StopCheck};
+use mezzo_apps_model::DeclaredImage;
+use mezzo_proto::v1::master::ImageDetails;
 use mezzo_types::ProblemKind;
 use serde_json::json;
 
+use crate::backups::back_up_with_stop;
 use crate::cluster::Cluster;
-use crate::operations::{DB, running, shop, writer};
+use crate::operations::{
+    DB, await_failure, back_up, latest_snapshot, move_db, restore, run_until_step, running, shop,
+    start, succeed, writer,
+};
+use crate::registry::Registry;
 use crate::simulation::pick;
+use crate::steps::Work;
 use crate::world::{World, app, id, resident};
 
 const PLUGIN_DOWN: &str = "plugin 'audit' is down";
@@ -21,6 +27,17 @@ pub fn answer(cluster: &Cluster, check: &LaunchCheck) -> Option<String> {
     let agent = cluster.agents.iter().find(|agent| agent.id.value == check.agent.as_str())?;
     let problem = agent.problems.refusal(check.app.has_local_volumes());
     agent.refusal.or(problem.map(|(_, message)| message)).map(str::to_owned)
+}
+
+pub fn answer_stop(cluster: &Cluster, registry: &Registry, check: &StopCheck) -> StopAnswer {
+    let launch = LaunchCheck { app: check.app.clone(), agent: check.agent.clone() };
+    let details = ImageDetails { volumes: registry.volumes.clone(), ..ImageDetails::default() };
+    let image = check.app.image().filter(|_| check.needs_image && !registry.is_down);
+
+    StopAnswer {
+        refusal: answer(cluster, &launch),
+        image: image.map(|name| DeclaredImage::new(name.to_owned(), &details)),
+    }
 }
 
 /// Makes an agent refuse launches. The master hears only of a full disk.
@@ -128,14 +145,27 @@ fn kill_and_scaling_stop_an_instance_on_a_full_disk() {
 }
 
 #[test]
-fn backup_stops_no_app_on_a_full_disk() {
-    let mut world = shop();
-    let old = world.ids(DB);
-    refuse_everywhere(&mut world, Some(NO_SPACE));
-    world.run(1.0);
+fn operation_stops_no_app_that_its_agent_would_not_start_again() {
+    for reason in [PLUGIN_DOWN, NO_SPACE] {
+        let mut world = shop();
+        let old = world.ids(DB);
+        succeed(&mut world, back_up());
+        let snapshot = latest_snapshot(&world);
 
-    let stop = StartBackup { mode: Some(BackupMode::Stop), ..StartBackup::default() };
-    world.operate(OperationRequest::BackUp(id(DB), stop)).unwrap();
-    world.run(30.0);
-    assert_eq!(world.ids(DB), old);
+        for (request, last_step) in [
+            (back_up_with_stop(), Work::Upload),
+            (move_db(), Work::Prefill),
+            (restore("/shop", snapshot), Work::Restore),
+        ] {
+            let operation = start(&mut world, request);
+            run_until_step(&mut world, last_step);
+            refuse_everywhere(&mut world, Some(reason));
+
+            let error = await_failure(&mut world, &operation);
+            assert!(error.contains(reason), "{error}");
+            assert_eq!(world.ids(DB), old, "{reason}");
+            refuse_everywhere(&mut world, None);
+            world.run(5.0);
+        }
+    }
 }

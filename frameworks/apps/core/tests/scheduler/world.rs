@@ -654,6 +654,10 @@ impl World {
                 let refusal = refusals::answer(&self.cluster, &check);
                 self.deliver(Input::LaunchChecked(check, refusal));
             }
+            Effect::CheckStop(check) => {
+                let answer = refusals::answer_stop(&self.cluster, &self.registry, &check);
+                self.deliver(Input::StopChecked(check, answer));
+            }
             Effect::Examine(examination) => {
                 let answer = self.watches.examine(&examination, &self.cluster);
                 // The stop of a failed release owes no minimum health.
