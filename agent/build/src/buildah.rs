@@ -1,8 +1,7 @@
-//! Runs Buildah, which pulls and stores images, and runs commands in them.
+//! Runs Buildah, which pulls and stores base images, and downloads files.
 
 use std::ffi::OsStr;
-use std::fs::Permissions;
-use std::os::unix::fs::{PermissionsExt, symlink};
+use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::{fs, io};
@@ -11,18 +10,18 @@ use mezzo_builds::{BuildFailure, BuilderSettings, FailureKind};
 use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, unshare};
 
-use crate::cache::{ImageRemover, remove_tree};
+use crate::cache::ImageRemover;
 use crate::diagnosis::{diagnose, io_failure};
 use crate::digest::Digest;
 use crate::files::Root;
 use crate::registries;
 use crate::storage::Storage;
 
-/// A tmpfs for the secrets, the logins, and the state of this build's containers.
-const RUN_DIR: &str = "/run";
+/// A tmpfs for the secrets, the logins, and the mount points of this build.
+pub const RUN_DIR: &str = "/run";
 
 const CONFIG_DIR: &str = "/etc/containers";
-/// Buildah refuses to start without this program, although isolation by chroot never runs it.
+/// Buildah refuses to start without this program, although it never runs it here.
 const NETAVARK: &str = "/bin/netavark";
 const FILES: [(&str, &str); 3] = [
     ("/etc/passwd", "root:x:0:0::/run:/bin/false\n"),
@@ -30,10 +29,6 @@ const FILES: [(&str, &str); 3] = [
     // Like the agent, Buildah checks digests but no signatures.
     ("/etc/containers/policy.json", r#"{"default": [{"type": "insecureAcceptAnything"}]}"#),
 ];
-
-/// A container's lists of the directories above its mount points. `commit` would leave them out of
-/// the layer even if files below them have changed, and they would then belong to root.
-const OMITTED_PARENTS: &str = "userdata/commit-pulled-up";
 
 /// Buildah with the storage of a cache.
 pub struct Buildah {
@@ -71,13 +66,10 @@ impl Buildah {
         self.temporary_dir = directory.to_owned();
     }
 
-    pub fn command(&self, subcommand: &str) -> Command {
+    fn command(&self, subcommand: &str) -> Command {
         let mut command = Command::new(BuilderSettings::BUILDAH);
-        // For `run`, Buildah writes all variables into a temporary file, also those with secrets.
-        let temporary_dir =
-            if subcommand == "run" { Path::new(RUN_DIR) } else { &self.temporary_dir };
-        command.env_clear().env("HOME", RUN_DIR).env("TMPDIR", temporary_dir);
-        // The task is the boundary of the build, and cannot create cgroups for a runtime.
+        command.env_clear().env("HOME", RUN_DIR).env("TMPDIR", &self.temporary_dir);
+        // With any other isolation, Buildah looks for a container runtime.
         command.env("BUILDAH_ISOLATION", "chroot");
         command.arg("--root").arg(self.storage.directory());
         // Builds share images and layers, but each build has its containers to itself.
@@ -87,7 +79,7 @@ impl Buildah {
     }
 
     /// Runs a subcommand, and returns the last line of its standard output.
-    pub fn call(
+    fn call(
         &self,
         subcommand: &str,
         arguments: impl IntoIterator<Item = impl AsRef<OsStr>>,
@@ -100,37 +92,35 @@ impl Buildah {
         Ok(String::from_utf8_lossy(&output.stdout).lines().last().unwrap_or_default().to_owned())
     }
 
-    /// Like [`call`](Self::call), for a subcommand that prints the id of an image.
-    pub fn call_for_image(
-        &self,
-        subcommand: &str,
-        arguments: &[&str],
-    ) -> Result<Digest, BuildFailure> {
-        let id = self.call(subcommand, arguments)?;
+    /// Runs `buildah pull` with `arguments`, and returns the id of the image.
+    pub fn pull(&self, arguments: &[&str]) -> Result<Digest, BuildFailure> {
+        let id = self.call("pull", arguments)?;
         id.parse().map_err(|_| FailureKind::Other.because("Buildah reported no image"))
     }
 
-    /// Creates a container with the files of `image`, or else without files. Returns its name.
-    pub fn create(&self, image: Option<Digest>) -> Result<String, BuildFailure> {
-        let image = image.map_or_else(|| "scratch".to_owned(), Digest::hex);
-        self.call("from", ["--pull=never", "--quiet", &image])
+    /// Returns a directory with the content of `url` in the file `name`. The directory lasts until
+    /// [`remove_downloads`](Self::remove_downloads).
+    pub fn download(
+        &self,
+        url: &str,
+        name: &str,
+        checksum: Option<&str>,
+    ) -> Result<Root, BuildFailure> {
+        let container = self.call("from", ["--quiet", "scratch"])?;
+        let mut arguments = vec!["--quiet".to_owned(), "--retry=1".to_owned()];
+        arguments.extend(checksum.map(|checksum| format!("--checksum={checksum}")));
+        arguments.extend([container.clone(), url.to_owned(), format!("/{name}")]);
+
+        self.call("add", arguments).map_err(|failure| match failure.kind {
+            FailureKind::Other => FailureKind::Dockerfile.because(failure.reason),
+            _ => failure,
+        })?;
+        Ok(Root::new(self.call("mount", [container])?.into()))
     }
 
-    pub fn mount(&self, container: &str) -> Result<Root, BuildFailure> {
-        let directory = PathBuf::from(self.call("mount", [container])?);
-        // Buildah's root directory has the mode 0555, which a command could copy.
-        fs::set_permissions(&directory, Permissions::from_mode(0o755))
-            .map_err(io_failure("mount a container"))?;
-        Ok(Root::new(directory))
-    }
-
-    /// Turns a container into an image with this `name`, and returns its id.
-    pub fn commit(&self, container: &str, name: &str) -> Result<Digest, BuildFailure> {
-        for entry in fs::read_dir(self.storage.containers_dir()).into_iter().flatten().flatten() {
-            remove_tree(&entry.path().join(OMITTED_PARENTS))
-                .map_err(io_failure("commit a step"))?;
-        }
-        self.call_for_image("commit", &["--quiet", "--rm", container, name])
+    /// The next build removes the files that remain.
+    pub fn remove_downloads(&self) {
+        let _ = self.call("rm", ["--all"]);
     }
 }
 

@@ -1,22 +1,24 @@
 //! Carries out the steps of a plan, or takes their results from the cache.
 //!
-//! The result of a step is an image in Buildah's storage. Its name is a hash of the image before
-//! the step, of the action, and of all files that the action reads.
+//! The result of a step is one layer. Its key in the cache is a hash of the layers before the step,
+//! of the action, and of all files that the action reads.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, Permissions};
 use std::io::{self, BufWriter, ErrorKind, Write};
 use std::os::unix::fs::PermissionsExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use mezzo_builds::{BuildFailure, BuildRequest, BuildTask, FailureKind};
 
 use crate::base_images::LoginsHidden;
 use crate::buildah::Buildah;
-use crate::cache::{Cache, STEP_REPOSITORY};
+use crate::cache::Cache;
 use crate::diagnosis::{io_failure, step_failure};
 use crate::digest::{Digest, DigestWriter};
-use crate::files::{Filter, Root, Selection, Writer};
+use crate::files::{Changes, Filter, Root, Selection, Writer};
+use crate::layer::Layer;
+use crate::overlay::Overlay;
 use crate::plan::{Action, Copy, Files, Input, Location, MountKind, Source, Step};
 use crate::runner::Runner;
 
@@ -30,11 +32,11 @@ pub struct Builder<'a> {
     cache: &'a Cache,
     request: &'a BuildRequest,
     workspace: &'a Path,
-    /// The image after each finished step. `None` stands for an image without files.
-    results: Vec<Option<Digest>>,
-    /// The images from which steps have read.
-    mounted: BTreeMap<Digest, Root>,
-    has_containers: bool,
+    /// The layers after each finished step, the lowest first.
+    results: Vec<Vec<Layer>>,
+    /// The file systems from which steps have read, by their top layers.
+    mounted: BTreeMap<Option<Digest>, Root>,
+    has_downloads: bool,
 }
 
 impl<'a> Builder<'a> {
@@ -53,19 +55,18 @@ impl<'a> Builder<'a> {
             workspace,
             results: Vec::new(),
             mounted: BTreeMap::new(),
-            has_containers: false,
+            has_downloads: false,
         }
     }
 
-    /// Returns the image with the files after the last step, unless there are no files.
-    pub fn build(mut self, steps: &[Step]) -> Result<Option<Digest>, BuildFailure> {
+    /// Returns the layers after the last step.
+    pub fn build(mut self, steps: &[Step]) -> Result<Vec<Layer>, BuildFailure> {
         let outcome = self.carry_out_all(steps);
 
-        if self.has_containers {
-            // The next build removes the files that remain.
-            let _ = self.buildah.call("rm", ["--all"]);
+        if self.has_downloads {
+            self.buildah.remove_downloads();
         }
-        outcome.map(|()| self.results.pop().flatten())
+        outcome.map(|()| self.results.pop().unwrap_or_default())
     }
 
     fn carry_out_all(&mut self, steps: &[Step]) -> Result<(), BuildFailure> {
@@ -77,45 +78,54 @@ impl<'a> Builder<'a> {
         Ok(())
     }
 
-    fn carry_out(&mut self, step: &Step) -> Result<Option<Digest>, BuildFailure> {
-        let base = self.image(step.base);
-        let Some(action) = &step.action else { return Ok(base) };
+    fn carry_out(&mut self, step: &Step) -> Result<Vec<Layer>, BuildFailure> {
+        let mut layers = self.layers(step.base)?;
+        let Some(action) = &step.action else { return Ok(layers) };
 
         let inputs = self.read_inputs(action)?;
-        let name = result_name(base, action, &inputs).map_err(step_failure)?;
+        let key = cache_key(top(&layers), action, &inputs).map_err(step_failure)?;
         if !self.request.no_cache
-            && let Some(cached) = self.cache.find(&name).map_err(io_failure("read the cache"))?
+            && let Some(cached) = self.cache.find_step(key).map_err(io_failure("read the cache"))?
         {
             println!("--> Using cache");
-            return Ok(Some(cached));
+            layers.push(cached);
+            return Ok(layers);
         }
 
-        let container = self.buildah.create(base)?;
-        self.perform(action, &inputs, &container).inspect_err(|_| self.has_containers = true)?;
-        let result = self.buildah.commit(&container, &name)?;
-        self.cache.note_use(result).map_err(io_failure("write the cache"))?;
-        Ok(Some(result))
+        let overlay =
+            Overlay::mount(&layers, self.workspace).map_err(io_failure("mount layers"))?;
+        self.perform(action, &inputs, &overlay.root())?;
+        let layer = self.commit(key, overlay, &layers).map_err(io_failure("store the step"))?;
+        layers.push(layer);
+        Ok(layers)
     }
 
-    fn perform(
-        &self,
-        action: &Action,
-        inputs: &Inputs,
-        container: &str,
-    ) -> Result<(), BuildFailure> {
-        let root = self.buildah.mount(container)?;
+    fn perform(&self, action: &Action, inputs: &Inputs, root: &Root) -> Result<(), BuildFailure> {
         match action {
             Action::Run(run) => {
-                let Builder { buildah, cache, request, workspace, .. } = *self;
-                Runner { buildah, cache, request, workspace }.run(run, inputs, container, &root)
+                let Builder { cache, request, workspace, .. } = *self;
+                Runner { cache, request, workspace }.run(run, inputs, root)
             }
-            Action::Copy(copy) => self.copy(copy, inputs, &root).map_err(step_failure),
+            Action::Copy(copy) => self.copy(copy, inputs, root).map_err(step_failure),
             Action::CreateDirectory { path, owner } => {
                 let owner = (!owner.is_empty()).then(|| root.owner(owner));
-                let writer = Writer { owner, ..Writer::new(&root) };
+                let writer = Writer { owner, ..Writer::new(root) };
                 writer.create_directory(path).map(drop).map_err(step_failure)
             }
         }
+    }
+
+    /// Turns the changes above `base` into a layer of the cache.
+    fn commit(&mut self, key: Digest, overlay: Overlay, base: &[Layer]) -> io::Result<Layer> {
+        let draft = overlay.close()?;
+        let changes = Changes::read(&draft.files())?;
+        let mut omitted = BTreeSet::new();
+        if changes.has_hard_links() {
+            omitted = changes.link_sources(&self.mount(base)?)?;
+        }
+
+        let id = draft.seal(top(base), &changes, omitted)?;
+        self.cache.add_step(key, id, &draft)
     }
 
     fn copy(&self, copy: &Copy, inputs: &Inputs, root: &Root) -> io::Result<()> {
@@ -164,7 +174,8 @@ impl<'a> Builder<'a> {
                 return found.map_err(|error| source_failure(copy.source, pattern, error));
             }
             Input::Url { url, name, checksum, .. } => {
-                (self.download(url, name, checksum.as_deref())?, name)
+                self.has_downloads = true;
+                (self.buildah.download(url, name, checksum.as_deref())?, name)
             }
             Input::Document { name, text } => (self.store(name, text).map_err(step_failure)?, name),
         };
@@ -184,28 +195,9 @@ impl<'a> Builder<'a> {
         Ok(vec![selection.map_err(|error| source_failure(*source, path, error))?])
     }
 
-    /// Returns a directory with the content of `url` in the file `name`.
-    fn download(
-        &mut self,
-        url: &str,
-        name: &str,
-        checksum: Option<&str>,
-    ) -> Result<Root, BuildFailure> {
-        let container = self.create_container(None)?;
-        let mut arguments = vec!["--quiet".to_owned(), "--retry=1".to_owned()];
-        arguments.extend(checksum.map(|checksum| format!("--checksum={checksum}")));
-        arguments.extend([container.clone(), url.to_owned(), format!("/{name}")]);
-
-        self.buildah.call("add", arguments).map_err(|failure| match failure.kind {
-            FailureKind::Other => FailureKind::Dockerfile.because(failure.reason),
-            _ => failure,
-        })?;
-        self.buildah.mount(&container)
-    }
-
     /// Returns a directory with `text` in the file `name`.
     fn store(&self, name: &str, text: &str) -> io::Result<Root> {
-        let root = Root::new(self.empty_directory()?);
+        let root = Root::new(tempfile::tempdir_in(self.workspace)?.keep());
         let path = root.resolve(name)?;
         fs::write(&path, text)?;
         fs::set_permissions(path, Permissions::from_mode(DOCUMENT_MODE))?;
@@ -216,42 +208,36 @@ impl<'a> Builder<'a> {
         let directory = match source {
             Source::Context => self.workspace.join(BuildTask::CONTEXT_DIR),
             Source::NamedContext(index) => self.workspace.join(BuildTask::named_context_dir(index)),
-            Source::Files(files) => match self.image(files) {
-                Some(image) => return self.mount(image),
-                None => self.empty_directory().map_err(step_failure)?,
-            },
+            Source::Files(files) => {
+                return self.mount(&self.layers(files)?).map_err(io_failure("mount layers"));
+            }
         };
         Ok(Root::new(directory))
     }
 
-    fn mount(&mut self, image: Digest) -> Result<Root, BuildFailure> {
-        if !self.mounted.contains_key(&image) {
-            let container = self.create_container(Some(image))?;
-            self.mounted.insert(image, self.buildah.mount(&container)?);
+    fn mount(&mut self, layers: &[Layer]) -> io::Result<Root> {
+        if !self.mounted.contains_key(&top(layers)) {
+            self.mounted.insert(top(layers), Overlay::mount(layers, self.workspace)?.root());
         }
-        Ok(self.mounted[&image].clone())
+        Ok(self.mounted[&top(layers)].clone())
     }
 
-    /// Creates a container that lasts until the end of the build.
-    fn create_container(&mut self, image: Option<Digest>) -> Result<String, BuildFailure> {
-        self.has_containers = true;
-        self.buildah.create(image)
-    }
-
-    fn empty_directory(&self) -> io::Result<PathBuf> {
-        Ok(tempfile::tempdir_in(self.workspace)?.keep())
-    }
-
-    fn image(&self, files: Files) -> Option<Digest> {
+    fn layers(&self, files: Files) -> Result<Vec<Layer>, BuildFailure> {
         match files {
-            Files::Empty => None,
-            Files::Image(id) => Some(id),
-            Files::Step(index) => self.results[index],
+            Files::Empty => Ok(Vec::new()),
+            Files::Image(id) => {
+                self.cache.storage().layers_of(id).map_err(io_failure("read the cache"))
+            }
+            Files::Step(index) => Ok(self.results[index].clone()),
         }
     }
 }
 
-fn result_name(base: Option<Digest>, action: &Action, inputs: &Inputs) -> io::Result<String> {
+fn top(layers: &[Layer]) -> Option<Digest> {
+    layers.last().map(|layer| layer.id)
+}
+
+fn cache_key(base: Option<Digest>, action: &Action, inputs: &Inputs) -> io::Result<Digest> {
     let mut hasher = DigestWriter::new(io::sink());
     let mut output = BufWriter::new(&mut hasher);
 
@@ -264,7 +250,7 @@ fn result_name(base: Option<Digest>, action: &Action, inputs: &Inputs) -> io::Re
     }
 
     drop(output);
-    Ok(format!("{STEP_REPOSITORY}:{}", hasher.finish().1.hex()))
+    Ok(hasher.finish().1)
 }
 
 fn source_failure(source: Source, path: &str, error: io::Error) -> BuildFailure {

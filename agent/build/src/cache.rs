@@ -5,10 +5,13 @@
 //! | `lock` | Each build holds a shared lock. Without the exclusive lock, only unused results are removed |
 //! | `pulling` | Each pull of a base image holds a shared lock, because it reuses the layers of other base images |
 //! | `verified` | The id of the boot in which the layers were last verified |
-//! | `storage/` | Buildah's [`Storage`]. A build holds a shared lock on the directory of each image that it uses |
-//! | `layers/`, `layer-links/` | The compressed [`Layers`] |
+//! | `storage/` | Buildah's [`Storage`] with the base images |
+//! | `steps/`, `step-keys/` | The results of [`Steps`] |
+//! | `layers/`, `layer-links/` | The [`Compressed`] layers |
 //! | `mounts/` | The directories of `RUN --mount=type=cache` |
 //! | `workspaces/` | The contexts and the temporary files of each build |
+//!
+//! A build holds a shared lock on the directory of each base image and each result that it uses.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -22,9 +25,11 @@ use mezzo_types::format_size;
 use parking_lot::Mutex;
 use tempfile::TempDir;
 
+use crate::compressed::Compressed;
 use crate::digest::Digest;
-use crate::layers::Layers;
-use crate::storage::{Layer, Storage, StoredImage};
+use crate::layer::Layer;
+use crate::steps::{Draft, STEPS_DIR, Steps};
+use crate::storage::Storage;
 
 const LOCK_FILE: &str = "lock";
 const PULLING_FILE: &str = "pulling";
@@ -33,11 +38,8 @@ const STORAGE_DIR: &str = "storage";
 const MOUNTS_DIR: &str = "mounts";
 const WORKSPACES_DIR: &str = "workspaces";
 
-/// The beginning of the name of each result of a step.
-pub const STEP_REPOSITORY: &str = "localhost/mezzo-step";
-
-/// Maximum number of cached steps. Buildah reads the list of all steps for each call.
-const IMAGES_MAX: usize = 512;
+/// Maximum number of results and base images. Each build reads the records of all of them.
+const ENTRIES_MAX: usize = 512;
 /// The unit of `st_blocks`.
 const BLOCK_BYTES: u64 = 512;
 
@@ -51,10 +53,30 @@ pub struct Cache {
     directory: PathBuf,
     bytes_max: u64,
     boot_id: String,
-    /// The time of use for all images of this build, so that none is older than its children.
+    /// The time of use for all entries of this build, so that none is older than its children.
     opened: SystemTime,
-    /// The locks of these images.
-    used: Mutex<Vec<File>>,
+    /// The locks of these entries, by their inodes.
+    used: Mutex<BTreeMap<u64, File>>,
+}
+
+/// A part of the cache that can give way.
+struct Entry {
+    kind: EntryKind,
+    directory: PathBuf,
+    /// The space that its removal frees.
+    bytes: u64,
+}
+
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum EntryKind {
+    /// Of the steps of one build, the last step is the least likely to be needed again.
+    Step {
+        created: Reverse<Option<String>>,
+    },
+    BaseImage {
+        id: Digest,
+        has_name: bool,
+    },
 }
 
 impl Cache {
@@ -69,18 +91,23 @@ impl Cache {
     }
 
     pub fn bytes(&self) -> io::Result<u64> {
-        let layers = self.storage().layers()?;
-        let sizes = layers.iter().map(|layer| layer.diff_size);
-        let other_sizes = [self.layers().bytes_of(&layers), tree_bytes(self.mounts_dir())];
-        Ok(sizes.chain(other_sizes).fold(0, u64::saturating_add))
+        Ok(self.bytes_of(&self.layers()?).saturating_add(tree_bytes(self.mounts_dir())))
     }
 
     pub fn storage(&self) -> Storage {
         Storage::new(self.directory.join(STORAGE_DIR))
     }
 
-    pub fn layers(&self) -> Layers {
-        Layers::new(&self.directory)
+    pub fn compressed(&self) -> Compressed {
+        Compressed::new(&self.directory)
+    }
+
+    fn steps(&self) -> Steps {
+        Steps::new(&self.directory)
+    }
+
+    fn layers(&self) -> io::Result<Vec<Layer>> {
+        Ok([self.storage().layers()?, self.steps().all()?].concat())
     }
 
     pub fn mounts_dir(&self) -> PathBuf {
@@ -116,25 +143,49 @@ impl Cache {
         tempfile::tempdir_in(parent)
     }
 
-    /// Returns the image with this name, and [protects](Self::note_use) it.
-    pub fn find(&self, name: &str) -> io::Result<Option<Digest>> {
+    /// Returns the base image with this name, and [protects](Self::protect) it.
+    pub fn find_image(&self, name: &str) -> io::Result<Option<Digest>> {
         let Some(image) = self.storage().find(name)? else { return Ok(None) };
-        match self.note_use(image) {
-            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-            noted => noted.map(|()| Some(image)),
-        }
+        Ok(if_found(self.use_image(image))?.map(|()| image))
     }
 
-    /// Protects an image until the end of this build. The least recently used images go first.
-    /// Fails with [`ErrorKind::NotFound`] if the image has just given way.
-    pub fn note_use(&self, image: Digest) -> io::Result<()> {
-        let path = self.storage().image_dir(image);
-        let directory = File::open(&path)?;
+    pub fn use_image(&self, image: Digest) -> io::Result<()> {
+        self.protect(&self.storage().image_dir(image))
+    }
+
+    /// Returns the latest result of a step, and [protects](Self::protect) it.
+    pub fn find_step(&self, key: Digest) -> io::Result<Option<Layer>> {
+        let Some(id) = self.steps().keys.get(key) else { return Ok(None) };
+        if_found(self.use_step(id))
+    }
+
+    /// Stores a sealed draft as the result of a step, and [protects](Self::protect) it.
+    pub fn add_step(&self, key: Digest, id: Digest, draft: &Draft) -> io::Result<Layer> {
+        // Either may become the result, which must not give way as soon as it appears.
+        if_found(self.protect(&self.steps().path(id)))?;
+        self.protect(draft.path())?;
+
+        self.steps().add(key, id, draft)?;
+        self.use_step(id)
+    }
+
+    fn use_step(&self, id: Digest) -> io::Result<Layer> {
+        self.protect(&self.steps().path(id))?;
+        self.steps().read(id)
+    }
+
+    /// Keeps an entry until the end of this build, and notes its use. Fails with
+    /// [`ErrorKind::NotFound`] if the entry has just given way.
+    fn protect(&self, path: &Path) -> io::Result<()> {
+        let directory = File::open(path)?;
         directory.lock_shared()?;
-        path.metadata()?;
+        let inode = directory.metadata()?.ino();
+        if path.metadata()?.ino() != inode {
+            return Err(ErrorKind::NotFound.into());
+        }
 
         directory.set_modified(self.opened)?;
-        self.used.lock().push(directory);
+        self.used.lock().insert(inode, directory);
         Ok(())
     }
 
@@ -145,42 +196,89 @@ impl Cache {
         Ok(lock)
     }
 
-    /// Frees about `bytes` during a build, by removing the oldest results that no build uses.
-    pub fn give_way(&self, remover: &impl ImageRemover, mut bytes: u64) -> io::Result<()> {
-        let storage = self.storage();
-        let layers = storage.layers()?;
-        let pulls = File::create(self.directory.join(PULLING_FILE))?;
-        let is_pulling = pulls.try_lock().is_err();
+    /// Frees about `bytes` during a build, by removing the oldest entries that no build uses.
+    pub fn give_way(&self, remover: &impl ImageRemover, bytes: u64) -> io::Result<()> {
+        self.remove_oldest(remover, bytes, 0)?;
+        self.remove_leftovers()
+    }
 
+    /// Removes unused entries until both `bytes` and `count` are reached.
+    fn remove_oldest(
+        &self,
+        remover: &impl ImageRemover,
+        mut bytes: u64,
+        mut count: usize,
+    ) -> io::Result<()> {
+        let entries = self.entries_by_last_use()?;
+        let image_locks = self.lock_removable_images(&entries)?;
+        let mut images = Vec::new();
         let mut locks = Vec::new();
-        let mut unused = Vec::new();
-        for image in self.images_by_last_use()?.iter().rev() {
-            let directory = File::open(storage.image_dir(image.id))?;
-            // A newer image may be a result that its build is about to lock.
-            let is_wanted = bytes > 0
-                && directory.metadata()?.modified()? < self.opened
-                && (!is_pulling || image.names.iter().any(|it| it.starts_with(STEP_REPOSITORY)));
-            if !is_wanted && !image.names.is_empty() {
-                continue;
-            }
 
-            match directory.try_lock() {
-                // Buildah removes an image without a name together with its last child.
-                Err(_) if image.names.is_empty() => return Ok(()),
-                Err(_) => continue,
-                Ok(()) => locks.push(directory),
+        for Entry { kind, directory, bytes: freed_bytes } in &entries {
+            if bytes == 0 && count == 0 {
+                break;
             }
-            if is_wanted {
-                let top = layers.iter().find(|layer| Some(layer.id) == image.layer);
-                bytes = bytes.saturating_sub(top.map_or(0, |layer| self.bytes_of(layer)));
-                unused.push(image.id);
+            match kind {
+                EntryKind::Step { .. } => {
+                    let Some(_lock) = try_lock(directory) else { continue };
+                    self.discard(directory)?;
+                }
+                EntryKind::BaseImage { .. } if image_locks.is_none() => continue,
+                EntryKind::BaseImage { id, has_name: false } => images.push(*id),
+                EntryKind::BaseImage { id, has_name: true } => {
+                    let Some(lock) = try_lock(directory) else { continue };
+                    locks.push(lock);
+                    images.push(*id);
+                }
             }
+            bytes = bytes.saturating_sub(*freed_bytes);
+            count = count.saturating_sub(1);
         }
 
-        if !unused.is_empty() {
-            remover.remove_images(&unused)?;
+        if images.is_empty() { Ok(()) } else { remover.remove_images(&images) }
+    }
+
+    /// Returns the locks without which no base image may go. A pull reuses the layers of other
+    /// images, and Buildah removes an image without a name together with its last child.
+    fn lock_removable_images(&self, entries: &[Entry]) -> io::Result<Option<Vec<File>>> {
+        let pulls = self.directory.join(PULLING_FILE);
+        File::create(&pulls)?;
+
+        let unnamed = entries
+            .iter()
+            .filter(|entry| matches!(entry.kind, EntryKind::BaseImage { has_name: false, .. }));
+        let paths = unnamed.map(|entry| &entry.directory).chain([&pulls]);
+        Ok(paths.map(|path| try_lock(path)).collect())
+    }
+
+    /// Returns the least recently used entry first.
+    fn entries_by_last_use(&self) -> io::Result<Vec<Entry>> {
+        let storage = self.storage();
+        let steps = self.steps();
+        let mut entries = Vec::new();
+
+        for (image, layers) in storage.images_with_own_layers()? {
+            let kind = EntryKind::BaseImage { id: image.id, has_name: !image.names.is_empty() };
+            let directory = storage.image_dir(image.id);
+            entries.push(Entry { kind, directory, bytes: self.bytes_of(&layers) });
         }
-        self.layers().retain(&storage.layers()?, SystemTime::now())
+        for layer in steps.all()? {
+            let kind = EntryKind::Step { created: Reverse(layer.created().map(str::to_owned)) };
+            let directory = steps.path(layer.id);
+            entries.push(Entry { kind, directory, bytes: self.bytes_of(&[layer]) });
+        }
+
+        entries.sort_by(|first, second| first.kind.cmp(&second.kind));
+        entries.sort_by_cached_key(|entry| {
+            entry.directory.metadata().and_then(|directory| directory.modified()).ok()
+        });
+        Ok(entries)
+    }
+
+    /// Removes the compressed layers and the keys of entries that have gone.
+    fn remove_leftovers(&self) -> io::Result<()> {
+        self.steps().keys.remove_dangling()?;
+        self.compressed().retain(&self.layers()?, SystemTime::now())
     }
 
     /// Makes the next build verify the layers.
@@ -189,12 +287,11 @@ impl Cache {
     }
 
     fn maintain(&self, remover: &impl ImageRemover) -> io::Result<()> {
-        remove_tree(&self.directory.join(WORKSPACES_DIR))?;
+        if_found(fs::remove_dir_all(self.directory.join(WORKSPACES_DIR)))?;
 
-        // Buildah does not sync the files of a layer, so a power loss can leave them empty.
+        // No build syncs the files of a layer, so a power loss can leave them empty.
         let is_verified = self.is_verified();
-        let storage = self.storage();
-        if storage.remove_containers().is_err() || !(is_verified || is_intact(&storage)) {
+        if self.storage().remove_containers().is_err() || !(is_verified || self.is_intact()) {
             println!("Clearing the build cache, which is damaged");
             self.clear()?;
         }
@@ -205,7 +302,7 @@ impl Cache {
             self.clear()?;
         }
 
-        self.layers().retain(&storage.layers()?, SystemTime::now())?;
+        self.remove_leftovers()?;
         if !is_verified {
             fs::write(self.directory.join(VERIFIED_FILE), &self.boot_id)?;
         }
@@ -218,63 +315,38 @@ impl Cache {
             return Ok(true);
         }
 
-        let old_results = self.old_results()?;
-        if !old_results.is_empty() {
-            println!("Removing old results from the build cache");
-            remover.remove_images(&old_results)?;
-        }
+        // Room for further steps saves the next builds this work.
+        let bytes = self.bytes()?.saturating_sub(self.bytes_max / 4 * 3);
+        let count = self.entries_by_last_use()?.len().saturating_sub(ENTRIES_MAX / 4 * 3);
+        println!("Removing old results from the build cache");
+        self.remove_oldest(remover, bytes, count)?;
         Ok(!self.is_too_large()?)
     }
 
-    /// Returns the least recently used images, children first, without which the cache fits. It
-    /// leaves room for further steps, so that not each build has to shrink the cache.
-    fn old_results(&self) -> io::Result<Vec<Digest>> {
-        let storage = self.storage();
-        let images = self.images_by_last_use()?;
-
-        let layers = storage.layers()?;
-        let mut uncounted = BTreeMap::from_iter(layers.iter().map(|layer| (layer.id, layer)));
-        let mut bytes = tree_bytes(self.mounts_dir());
-        let mut kept = 0;
-
-        for image in images.iter().take(IMAGES_MAX / 4 * 3) {
-            let mut next = image.layer;
-            while let Some(layer) = next.and_then(|id| uncounted.remove(&id)) {
-                bytes += self.bytes_of(layer);
-                next = layer.parent;
-            }
-            if bytes > self.bytes_max / 4 * 3 {
-                break;
-            }
-            kept += 1;
-        }
-        Ok(images[kept..].iter().rev().map(|image| image.id).collect())
+    /// Returns the space of `layers`, unpacked and compressed.
+    fn bytes_of(&self, layers: &[Layer]) -> u64 {
+        let compressed = self.compressed();
+        let sizes = layers.iter().flat_map(|layer| [layer.bytes, compressed.bytes_of(layer)]);
+        sizes.fold(0, u64::saturating_add)
     }
 
-    /// Returns the most recently used image first, and each image before its children.
-    fn images_by_last_use(&self) -> io::Result<Vec<StoredImage>> {
-        let storage = self.storage();
-        let mut images = storage.images()?;
-        images.sort_by_cached_key(|image| {
-            Reverse(storage.image_dir(image.id).metadata().and_then(|dir| dir.modified()).ok())
-        });
-        Ok(images)
-    }
-
-    fn bytes_of(&self, layer: &Layer) -> u64 {
-        layer.diff_size + self.layers().bytes_of(std::slice::from_ref(layer))
-    }
-
-    /// Empties the cache. If the build is killed meanwhile, the next build removes the remaining
-    /// files as a workspace.
     fn clear(&self) -> io::Result<()> {
-        let trash = self.directory.join(WORKSPACES_DIR);
-        fs::create_dir_all(&trash)?;
-
-        for name in [STORAGE_DIR, MOUNTS_DIR] {
-            ignore_missing(fs::rename(self.directory.join(name), trash.join(name)))?;
+        for name in [STORAGE_DIR, STEPS_DIR, MOUNTS_DIR] {
+            if_found(self.discard(&self.directory.join(name)))?;
         }
-        remove_tree(&trash)
+        Ok(())
+    }
+
+    /// Removes a directory at once. If the build is killed meanwhile, the next build removes the
+    /// remaining files as a workspace.
+    fn discard(&self, directory: &Path) -> io::Result<()> {
+        // A full disk has no room for a new directory.
+        let inode = directory.metadata()?.ino();
+        let trash = self.directory.join(WORKSPACES_DIR).join(inode.to_string());
+        fs::create_dir_all(self.directory.join(WORKSPACES_DIR))?;
+
+        fs::rename(directory, &trash)?;
+        fs::remove_dir_all(trash)
     }
 
     fn is_verified(&self) -> bool {
@@ -282,18 +354,21 @@ impl Cache {
     }
 
     fn is_too_large(&self) -> io::Result<bool> {
-        Ok(self.bytes()? > self.bytes_max || self.storage().images()?.len() > IMAGES_MAX)
+        Ok(self.bytes()? > self.bytes_max || self.entries_by_last_use()?.len() > ENTRIES_MAX)
+    }
+
+    fn is_intact(&self) -> bool {
+        let Ok(layers) = self.layers() else { return false };
+        if !layers.is_empty() {
+            println!("Verifying the build cache");
+        }
+        layers.iter().all(|layer| layer.write_archive(io::sink()).is_ok())
     }
 }
 
-fn is_intact(storage: &Storage) -> bool {
-    let Ok(mut layers) = storage.layers() else { return false };
-    layers.retain(|layer| layer.diff_digest.is_some());
-
-    if !layers.is_empty() {
-        println!("Verifying the build cache");
-    }
-    layers.iter().all(|layer| storage.write_archive(layer, io::sink()).is_ok())
+/// Returns `None` if a build uses `path`.
+fn try_lock(path: &Path) -> Option<File> {
+    File::open(path).ok().filter(|file| file.try_lock().is_ok())
 }
 
 /// Returns the disk space of a directory. Skips the files that other builds remove meanwhile.
@@ -313,15 +388,10 @@ fn tree_bytes(directory: PathBuf) -> u64 {
     bytes
 }
 
-/// Removes a directory with its files, if it exists.
-pub fn remove_tree(path: &Path) -> io::Result<()> {
-    ignore_missing(fs::remove_dir_all(path))
-}
-
-fn ignore_missing(result: io::Result<()>) -> io::Result<()> {
+fn if_found<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     match result {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-        result => result,
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        result => result.map(Some),
     }
 }
 
@@ -329,7 +399,11 @@ fn ignore_missing(result: io::Result<()>) -> io::Result<()> {
 mod tests {
     use std::cell::RefCell;
 
+    use std::collections::BTreeSet;
+    use std::time::Duration;
+
     use super::*;
+    use crate::files::Changes;
     use crate::storage::tests::{add_image, file_of, id_of};
 
     /// Notes the images that it should remove.
@@ -347,6 +421,34 @@ mod tests {
         let cache = Cache::new(directory.path(), bytes_max, boot_id.to_owned());
         let lock = cache.lock(&Requests::default()).unwrap();
         (cache, lock)
+    }
+
+    /// Returns a build that has begun this many seconds after the first build.
+    fn build_at(directory: &TempDir, seconds: u64) -> Cache {
+        let opened = SystemTime::UNIX_EPOCH + Duration::from_secs(seconds);
+        Cache { opened, ..Cache::new(directory.path(), u64::MAX, String::new()) }
+    }
+
+    /// The length of the archive of each [`add_step`].
+    const STEP_BYTES: u64 = 2048;
+
+    fn add_step(cache: &Cache, name: &str) -> Layer {
+        let draft = Draft::create(&cache.workspace().unwrap().keep()).unwrap();
+        fs::write(draft.files().join("file"), name).unwrap();
+        let changes = Changes::read(&draft.files()).unwrap();
+
+        let id = draft.seal(None, &changes, BTreeSet::new()).unwrap();
+        cache.add_step(Digest::of(name.as_bytes()), id, &draft).unwrap()
+    }
+
+    fn remaining<'a>(cache: &Cache, names: &[&'a str]) -> Vec<&'a str> {
+        let steps = cache.steps();
+        let id = |name: &str| steps.keys.get(Digest::of(name.as_bytes()));
+        names
+            .iter()
+            .copied()
+            .filter(|name| id(name).is_some_and(|id| steps.path(id).exists()))
+            .collect()
     }
 
     #[test]
@@ -369,69 +471,75 @@ mod tests {
 
     #[test]
     fn reboot_clears_only_a_damaged_cache() {
-        let directory = tempfile::tempdir().unwrap();
-        let storage = start_build(&directory, u64::MAX, "first").0.storage();
-        add_image(&storage, "layer", None);
+        for is_step in [false, true] {
+            let directory = tempfile::tempdir().unwrap();
+            let (cache, _) = start_build(&directory, u64::MAX, "first");
+            add_image(&cache.storage(), "base", None);
+            let step = add_step(&cache, "step").files.join("file");
 
-        start_build(&directory, u64::MAX, "second");
-        assert_eq!(storage.images().unwrap().len(), 1);
+            start_build(&directory, u64::MAX, "second");
+            assert_eq!(cache.layers().unwrap().len(), 2);
 
-        fs::write(file_of(&storage, "layer"), "").unwrap();
-        start_build(&directory, u64::MAX, "third");
-        assert_eq!(storage.images().unwrap().len(), 0);
+            fs::write(if is_step { step } else { file_of(&cache.storage(), "base") }, "").unwrap();
+            start_build(&directory, u64::MAX, "third");
+            assert_eq!(cache.layers().unwrap().len(), 0);
+        }
     }
 
     #[test]
-    fn large_cache_loses_its_old_results_and_then_everything() {
+    fn large_cache_loses_its_oldest_results() {
         let directory = tempfile::tempdir().unwrap();
-        let cache = Cache::new(directory.path(), 24, "boot".to_owned());
-        add_image(&cache.storage(), "dependencies", None);
-        for version in ["ver1", "ver2", "ver3", "ver4"] {
-            add_image(&cache.storage(), version, Some("dependencies"));
+        let names = ["dependencies", "ver1", "ver2", "ver3", "ver4"];
+        for (version, seconds) in names[1..].iter().zip(1..) {
+            let build = build_at(&directory, seconds);
+            if build.find_step(Digest::of(b"dependencies")).unwrap().is_none() {
+                add_step(&build, "dependencies");
+            }
+            add_step(&build, version);
         }
-        let mut build = Cache::new(directory.path(), 0, String::new());
-        for version in ["ver2", "ver3", "ver4", "ver1"] {
-            build.opened += std::time::Duration::from_secs(1);
-            build.note_use(id_of("dependencies")).unwrap();
-            build.note_use(id_of(version)).unwrap();
-        }
-        let requests = Requests::default();
 
-        cache.lock(&requests).unwrap();
+        let (cache, _) = start_build(&directory, 4 * STEP_BYTES, "boot");
+        assert_eq!(remaining(&cache, &names), ["dependencies", "ver3", "ver4"]);
 
-        assert_eq!(requests.0.into_inner(), ["ver2", "ver3", "ver4"].map(id_of));
-        assert!(!cache.storage().directory().exists());
+        start_build(&directory, 2 * STEP_BYTES, "boot");
+        assert_eq!(remaining(&cache, &names), ["dependencies"]);
     }
 
     #[test]
     fn running_build_gives_up_only_the_oldest_results_that_no_build_uses() {
         let directory = tempfile::tempdir().unwrap();
-        let build_at = |seconds| Cache {
-            opened: SystemTime::UNIX_EPOCH + std::time::Duration::from_secs(seconds),
-            ..Cache::new(directory.path(), 0, String::new())
-        };
-        let versions = ["ver1", "ver2", "ver3", "ver4", "ver5"];
-        let mut builds = Vec::from_iter((1..=5).map(build_at));
-        for (build, version) in builds.iter().zip(versions) {
-            add_image(&build.storage(), version, None);
-            build.note_use(id_of(version)).unwrap();
+        let names = ["ver1", "ver2", "ver3", "ver4"];
+        let mut builds = Vec::from_iter((1..=4).map(|seconds| build_at(&directory, seconds)));
+        for (build, name) in builds.iter().zip(names) {
+            add_step(build, name);
         }
-        // The second build still runs.
-        builds.drain(2..);
-        builds.remove(0);
+        let running = builds.swap_remove(1);
+        drop(builds);
 
-        let removed = |bytes| {
+        running.give_way(&Requests::default(), STEP_BYTES + 1).unwrap();
+        assert_eq!(remaining(&running, &names), ["ver2", "ver4"]);
+
+        running.give_way(&Requests::default(), u64::MAX).unwrap();
+        assert_eq!(remaining(&running, &names), ["ver2"]);
+    }
+
+    #[test]
+    fn base_image_gives_way_unless_a_build_or_a_pull_may_need_it() {
+        let directory = tempfile::tempdir().unwrap();
+        let build = build_at(&directory, 1);
+        add_image(&build.storage(), "used", None);
+        add_image(&build.storage(), "unused", Some("used"));
+        build.find_image("used").unwrap().unwrap();
+        let removed = || {
             let requests = Requests::default();
-            build_at(5).give_way(&requests, bytes).unwrap();
+            build.give_way(&requests, u64::MAX).unwrap();
             requests.0.into_inner()
         };
 
-        assert_eq!(removed(5), ["ver1", "ver3"].map(id_of));
-        assert_eq!(removed(u64::MAX), ["ver1", "ver3", "ver4"].map(id_of));
+        assert_eq!(removed(), [id_of("unused")]);
 
-        // The images of this test are named like base images.
-        let _pull = build_at(5).protect_base_images().unwrap();
-        assert!(removed(u64::MAX).is_empty());
+        let _pull = build.protect_base_images().unwrap();
+        assert!(removed().is_empty());
     }
 
     #[test]

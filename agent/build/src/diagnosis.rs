@@ -37,9 +37,12 @@ pub fn step_failure(error: io::Error) -> BuildFailure {
 /// Explains a failure of Buildah by the end of its output, since all failures have the same exit
 /// code.
 pub fn diagnose(status: ExitStatus, output: &str) -> BuildFailure {
-    let error = match last_error(status, output) {
-        Ok(error) => error,
-        Err(failure) => return failure,
+    if let Some(failure) = full_disk(output) {
+        return failure;
+    }
+    let (Some(_), Some((_, error))) = (status.code(), output.trim_end().rsplit_once(ERROR_PREFIX))
+    else {
+        return FailureKind::Other.because(format_args!("Buildah ended with {status}"));
     };
 
     if error.contains("insufficient UIDs or GIDs") {
@@ -50,43 +53,23 @@ pub fn diagnose(status: ExitStatus, output: &str) -> BuildFailure {
     let phrase = PHRASES.into_iter().find(|(phrase, _)| error.contains(phrase));
     let kind = phrase.map_or(FailureKind::Other, |(_, kind)| kind);
     // The calls that lead to a failed pull tell the user nothing.
-    kind.because(error.rsplit_once("initializing source docker://").map_or(&*error, |(_, end)| end))
+    kind.because(error.rsplit_once("initializing source docker://").map_or(error, |(_, end)| end))
 }
 
 /// Explains the failure of a `RUN`.
 pub fn diagnose_command(status: ExitStatus, output: &str) -> BuildFailure {
-    // Buildah's pipes belong to root.
-    if ["/dev/stdout", "/dev/stderr"]
-        .iter()
-        .any(|path| output.contains(&format!("{path}: Permission denied")))
-    {
-        let reason =
-            "opening /dev/stdout or /dev/stderr without root is not supported; write >&1 or >&2";
-        return FailureKind::Dockerfile.because(reason);
-    }
-
-    match last_error(status, output) {
-        Ok(error) => FailureKind::Dockerfile.because(error),
-        Err(failure) => failure,
-    }
+    full_disk(output).unwrap_or_else(|| match status.code() {
+        Some(code) => FailureKind::Dockerfile.because(format_args!("exit status {code}")),
+        None => FailureKind::Dockerfile.because(status),
+    })
 }
 
-/// Returns the message with which Buildah has ended, unless the failure has another explanation.
-fn last_error(status: ExitStatus, output: &str) -> Result<String, BuildFailure> {
-    // The command of a `RUN` reports a full disk before Buildah's line.
-    if let Some(line) = output.lines().find(|line| reports_full_disk(line)) {
-        return Err(FailureKind::DiskFull.because(line.trim()));
-    }
-
-    match (status.code(), output.rsplit_once(ERROR_PREFIX)) {
-        (Some(_), Some((_, error))) => Ok(error.trim_end().to_owned()),
-        _ => Err(FailureKind::Other.because(format_args!("Buildah ended with {status}"))),
-    }
-}
-
-fn reports_full_disk(line: &str) -> bool {
-    let line = line.to_ascii_lowercase();
-    line.contains("no space left on device") || line.contains("disk quota exceeded")
+fn full_disk(output: &str) -> Option<BuildFailure> {
+    let line = output.lines().find(|line| {
+        let line = line.to_ascii_lowercase();
+        line.contains("no space left on device") || line.contains("disk quota exceeded")
+    });
+    Some(FailureKind::DiskFull.because(line?.trim()))
 }
 
 #[cfg(test)]
@@ -102,7 +85,7 @@ mod tests {
 
     #[test]
     fn blames_the_step_and_not_the_errors_that_its_command_prints() {
-        let output = "Error: docker://a\nError: exit status 3\n";
+        let output = "Error: docker://a\n";
 
         let failure = diagnose_command(ExitStatus::from_raw(3 << 8), output);
 
@@ -122,9 +105,9 @@ mod tests {
 
     #[test]
     fn finds_a_full_disk_in_the_output_of_a_command() {
-        let output = "dd: No space left on device\nError: exit status 1";
+        let failure = diagnose_command(ExitStatus::from_raw(1 << 8), "dd: No space left on device");
 
-        assert_eq!(failure(output).0, FailureKind::DiskFull);
+        assert_eq!(failure.kind, FailureKind::DiskFull);
     }
 
     #[test]

@@ -57,11 +57,16 @@ impl Serialize for Digest {
 pub struct DigestWriter<W> {
     output: W,
     hasher: Sha256,
+    bytes: u64,
 }
 
 impl<W: Write> DigestWriter<W> {
     pub fn new(output: W) -> Self {
-        DigestWriter { output, hasher: Sha256::new() }
+        DigestWriter { output, hasher: Sha256::new(), bytes: 0 }
+    }
+
+    pub fn bytes(&self) -> u64 {
+        self.bytes
     }
 
     pub fn finish(self) -> (W, Digest) {
@@ -73,6 +78,7 @@ impl<W: Write> Write for DigestWriter<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let length = self.output.write(bytes)?;
         self.hasher.update(&bytes[..length]);
+        self.bytes += length as u64;
         Ok(length)
     }
 

@@ -1,15 +1,16 @@
-//! `mezzo-build` builds one image with Buildah, inside an ordinary task. [`BuildTask`] describes
+//! `mezzo-build` builds one image inside an ordinary task. [`BuildTask`] describes
 //! its input and its output.
 //!
 //! - `input` receives the request and the contexts.
 //! - `cache` shares the role's cache with other builds, and keeps it small and intact. `disk`
 //!   says when the cache must give way.
 //! - `dockerfile` turns the Dockerfile into a `plan` and the configuration of the `image`, while
-//!   `base_images` pulls the images that it names. `registries` writes the settings for that.
-//! - `builder` carries out the plan, one container of `buildah` for each step. `files` copies into
-//!   the container. `runner` runs a command there, perhaps `offline`, and `output` relays its text.
-//! - `storage` and `tar_split` read the layers from Buildah's storage, `layers` compresses the new
-//!   layers, and `layout` describes the image for the agent.
+//!   `base_images` pulls the images that it names with `buildah`. `registries` writes the settings
+//!   for that, and `storage` and `tar_split` read the result.
+//! - `builder` carries out the plan, each step in an `overlay`. `files` copies into it. `runner`
+//!   runs a command there in a `container`, and `output` relays its text.
+//! - `steps` stores the `layer` of each step, `compressed` has the layers for the agent, and both
+//!   find them through `links`. `layout` describes the image.
 //! - `diagnosis` explains failures.
 //!
 //! The program handles no signal. The next build removes the files of a build that was killed.
@@ -18,6 +19,8 @@ mod base_images;
 mod buildah;
 mod builder;
 mod cache;
+mod compressed;
+mod container;
 mod diagnosis;
 mod digest;
 mod disk;
@@ -25,13 +28,15 @@ mod dockerfile;
 mod files;
 mod image;
 mod input;
-mod layers;
+mod layer;
 mod layout;
-mod offline;
+mod links;
 mod output;
+mod overlay;
 mod plan;
 mod registries;
 mod runner;
+mod steps;
 mod storage;
 mod tar_split;
 
@@ -52,6 +57,7 @@ use crate::cache::Cache;
 use crate::diagnosis::io_failure;
 use crate::disk::Disk;
 use crate::image::Image;
+use crate::layer::Layer;
 use crate::plan::Plan;
 
 const SANDBOX_VARIABLE: &str = "MESOS_SANDBOX";
@@ -110,7 +116,7 @@ fn run(sandbox: &Path, settings: &[u8]) -> Result<(), BuildFailure> {
     let _lock = cache.lock(&buildah).map_err(io_failure("open the cache"))?;
     let workspace = cache.workspace().map_err(io_failure("open the cache"))?;
 
-    // Buildah's records of a container have its variables, which must not reach the disk.
+    // Buildah's records of downloads must end with the build.
     mount_tmpfs(&cache.storage().containers_dir(), "mode=0755")
         .map_err(io_failure("prepare Buildah"))?;
     buildah.use_temporary_dir(workspace.path());
@@ -119,33 +125,28 @@ fn run(sandbox: &Path, settings: &[u8]) -> Result<(), BuildFailure> {
     let free = |bytes| drop(cache.give_way(&buildah, bytes));
     disk.watch(free, || {
         input::unpack_contexts(stdin, workspace.path())?;
-        let image = build(&request, &settings, &buildah, &cache, workspace.path())?;
+        let (image, layers) = build(&request, &settings, &buildah, &cache, workspace.path())?;
 
         let layout_dir = sandbox.join(BuildTask::LAYOUT_DIR);
-        let exported = layout::export(&cache, &image, request.no_cache, &layout_dir);
+        let exported =
+            layout::export(image, &layers, &cache.compressed(), request.no_cache, &layout_dir);
         exported.inspect_err(|_| cache.distrust()).map_err(io_failure("export the image"))
     })
 }
 
-/// Builds the contexts in `workspace`. The layers of the result are in the cache's storage.
+/// Builds the contexts in `workspace`, and returns the image's settings and its layers.
 fn build(
     request: &BuildRequest,
     settings: &BuilderSettings,
     buildah: &Buildah,
     cache: &Cache,
     workspace: &Path,
-) -> Result<Image, BuildFailure> {
+) -> Result<(Image, Vec<Layer>), BuildFailure> {
     let mut bases =
         BaseImages::open(buildah, cache, request.pull).map_err(io_failure("read the logins"))?;
-    let Plan { steps, mut image } = dockerfile::plan(request, settings, &mut bases)?;
+    let Plan { steps, image } = dockerfile::plan(request, settings, &mut bases)?;
     let logins_hidden = bases.close().map_err(io_failure("hide the logins"))?;
 
     let builder = Builder::new(buildah, cache, request, workspace, logins_hidden);
-    if let Some(id) = builder.build(&steps)? {
-        // The time is that of the last layer, so that an image from the cache keeps its digest.
-        let files = cache.storage().config(id).map_err(io_failure("read the cache"))?;
-        image.rootfs = files.rootfs;
-        image.created = files.created.or(image.created);
-    }
-    Ok(image)
+    Ok((image, builder.build(&steps)?))
 }

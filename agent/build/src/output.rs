@@ -1,7 +1,7 @@
-//! Runs the command of a step, and relays its output.
+//! Relays the output of a step's command.
 
-use std::io::{self, Read, Write};
-use std::process::{Command, ExitStatus, Stdio};
+use std::io::{self, PipeReader, Read, Write};
+use std::process::{Child, ExitStatus};
 use std::{fs, thread};
 
 use nix::sys::prctl::set_child_subreaper;
@@ -9,22 +9,18 @@ use nix::sys::signal::{Signal, kill};
 use nix::sys::wait::waitpid;
 use nix::unistd::Pid;
 
-/// Enough for Buildah's error, and the last lines of the command that has caused it.
+/// Enough for the last lines of a command that has failed.
 const TAIL_BYTES: usize = 8 << 10;
 
-/// Runs `command`, and copies both of its streams to `destination` in their order. Returns the end
-/// of that output. Afterwards, this process has no children.
+/// Starts a command that writes to the pipe of `reader`, and copies its output to `destination`.
+/// Returns the end of that output. Afterwards, this process has no children.
 pub fn relay(
-    mut command: Command,
+    start: impl FnOnce() -> io::Result<Child>,
+    reader: PipeReader,
     destination: impl Write + Send,
 ) -> io::Result<(ExitStatus, String)> {
-    let (reader, writer) = io::pipe()?;
     set_child_subreaper(true)?;
-
-    command.stdin(Stdio::null()).stdout(writer.try_clone()?).stderr(writer);
-    let mut child = command.spawn()?;
-    // The command would keep the pipe open.
-    drop(command);
+    let mut child = start()?;
 
     thread::scope(|scope| {
         let copier = scope.spawn(|| copy(reader, destination));
@@ -67,11 +63,12 @@ mod tests {
 
     #[test]
     fn relays_all_output_and_keeps_only_its_end() {
-        let mut command = Command::new("sh");
-        command.args(["-c", "seq 10000; echo failed >&2; exit 3"]);
+        let (reader, writer) = io::pipe().unwrap();
+        let mut command = std::process::Command::new("sh");
+        command.args(["-c", "seq 10000; echo failed; exit 3"]).stdout(writer);
         let mut output = Vec::new();
 
-        let (status, tail) = relay(command, &mut output).unwrap();
+        let (status, tail) = relay(move || command.spawn(), reader, &mut output).unwrap();
 
         assert_eq!(status.code(), Some(3));
         assert!(output.starts_with(b"1\n2\n") && output.ends_with(tail.as_bytes()));

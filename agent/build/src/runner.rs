@@ -5,91 +5,92 @@ use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::fchown;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 use mezzo_builds::{BuildFailure, BuildRequest};
-use nix::mount::{MntFlags, MsFlags, mount, umount2};
 
-use crate::buildah::{Buildah, mount_tmpfs};
+use crate::buildah::RUN_DIR;
 use crate::cache::Cache;
+use crate::container::{self, Container, Content, HOSTNAME};
 use crate::diagnosis::{diagnose_command, io_failure, step_failure};
 use crate::digest::Digest;
-use crate::files::{Ownership, Root, Selection, Writer};
+use crate::files::{Account, Ownership, Root, Selection, Writer};
+use crate::output;
 use crate::plan::{Mount, MountKind, Run};
-use crate::{offline, output};
 
-/// A tmpfs with a file or a directory for each mount. Removing it removes all mounts and secrets.
-const MOUNTS_DIR: &str = "/run/mounts";
-/// A chroot gets the task's own /dev, so each command needs a new tmpfs here.
+/// The directories that a command shares with the task.
+const KERNEL_DIRS: [&str; 3] = ["/dev", "/proc", "/sys"];
 const SHARED_MEMORY_DIR: &str = "/dev/shm";
+const HOSTS_FILE: &str = "/etc/hosts";
+const RESOLVER_FILE: &str = "/etc/resolv.conf";
 const SCRIPT: Ownership = Ownership { uid: 0, gid: 0, mode: 0o755 };
-/// The name of the machine in each `RUN`, as in BuildKit.
-const HOSTNAME: &str = "buildkitsandbox";
-/// The files that Buildah mounts for each command.
-const NETWORK_FILES: [&str; 2] = ["/etc/hosts", "/etc/resolv.conf"];
+const SETTINGS: Ownership = Ownership { uid: 0, gid: 0, mode: 0o644 };
 /// The arguments that each `RUN` gets without an `ARG`. They are in no key of the cache.
 const PROXY_ARGUMENTS: [&str; 5] =
     ["ALL_PROXY", "FTP_PROXY", "HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY"];
 
 pub struct Runner<'a> {
-    pub buildah: &'a Buildah,
     pub cache: &'a Cache,
     pub request: &'a BuildRequest,
     pub workspace: &'a Path,
 }
 
 impl Runner<'_> {
-    /// Runs `run` in `container`, whose files are in `root`. `inputs` has the files of each mount.
+    /// Runs `run` in `root`. `inputs` has the files of each mount.
     pub fn run(
         &self,
         run: &Run,
         inputs: &[Vec<Selection>],
-        container: &str,
         root: &Root,
     ) -> Result<(), BuildFailure> {
         let _locks = self.lock_caches(&run.mounts).map_err(io_failure("lock a cache mount"))?;
-        let volumes = self.prepare_mounts(run, inputs, root).map_err(step_failure)?;
-        let stubs = missing_link_targets(root).map_err(step_failure)?;
+        // Secrets must not reach the disk.
+        let memory = tempfile::tempdir_in(RUN_DIR).map_err(io_failure("prepare the mounts"))?;
+        let mounts = self.prepare_mounts(run, inputs, memory.path()).map_err(step_failure)?;
+        let stubs = missing_mount_points(root, &mounts).map_err(step_failure)?;
 
-        let mut command = self.buildah.command("run");
-        // A mount at /etc/hostname would swallow the command's changes of that file.
-        command.args(["--no-hostname", "--hostname", HOSTNAME]).args(volumes);
-        self.set_variables(run, &mut command);
-        command.arg(format!("--user={}", run.user)).arg(format!("--workingdir={}", run.directory));
-        command.args(["--", container]).args(&run.command);
+        let account = Account::find(root, &run.user).map_err(step_failure)?;
+        let (reader, writer) = io::pipe().map_err(step_failure)?;
+        let command = self.command(run, &account, writer).map_err(step_failure)?;
+        let container = Container {
+            root,
+            mounts: &mounts,
+            account: &account,
+            directory: &run.directory,
+            has_network: run.has_network,
+        };
 
-        let relay = || output::relay(command, io::stdout());
-        let relayed = if run.has_network { relay() } else { offline::run(relay) };
-        let (status, tail) = relayed.map_err(io_failure("run Buildah"))?;
+        let relayed = output::relay(|| container.start(command), reader, io::stdout());
+        let (status, tail) = relayed.map_err(step_failure)?;
         if !status.success() {
             return Err(diagnose_command(status, &tail));
         }
-
-        remove_if_empty(root, &stubs).map_err(step_failure)?;
-        for directory in [MOUNTS_DIR, SHARED_MEMORY_DIR] {
-            umount2(directory, MntFlags::MNT_DETACH).map_err(|error| step_failure(error.into()))?;
-        }
-        Ok(())
+        remove_if_empty(root, &stubs).map_err(step_failure)
     }
 
-    fn set_variables(&self, run: &Run, command: &mut Command) {
-        // Of two options with the same name, the later one wins.
+    fn command(&self, run: &Run, account: &Account, output: io::PipeWriter) -> io::Result<Command> {
+        // Only the owner of a pipe can open it again as /dev/stdout. An invalid user fails later.
+        let _ = fchown(&output, Some(account.uid), None);
+        let mut command = Command::new(&run.command[0]);
+        command.args(&run.command[1..]);
+        command.stdin(Stdio::null()).stdout(output.try_clone()?).stderr(output);
+
+        // Of two variables with the same name, the later one wins.
+        command.env_clear().env("HOME", &account.home);
         for (name, value) in &self.request.arguments {
             if PROXY_ARGUMENTS.contains(&name.to_uppercase().as_str()) {
-                let names = [name.to_uppercase(), name.to_lowercase()];
-                command.args(names.map(|name| format!("--env={name}={value}")));
+                command.env(name.to_uppercase(), value).env(name.to_lowercase(), value);
             }
         }
-        command.args(run.variables.iter().map(|(name, value)| format!("--env={name}={value}")));
-
-        // All users of the machine can read a command line.
+        command.envs(&run.variables);
         for Mount { kind, .. } in &run.mounts {
             if let MountKind::Secret { id, variable: Some(name), .. } = kind {
                 command.env(name, OsStr::from_bytes(&self.request.secrets[id].0));
-                command.arg(format!("--env={name}"));
             }
         }
+        Ok(command)
     }
 
     /// Locks in the order of the paths, so that two builds never wait for each other.
@@ -109,60 +110,64 @@ impl Runner<'_> {
         paths.into_iter().map(lock).collect()
     }
 
-    /// Returns Buildah's options for the mounts.
+    /// Returns all mounts, each after those that contain it. `memory` gets their new files.
     fn prepare_mounts(
         &self,
         run: &Run,
         inputs: &[Vec<Selection>],
-        root: &Root,
-    ) -> io::Result<Vec<String>> {
-        mount_tmpfs(Path::new(MOUNTS_DIR), "mode=0755")?;
-        mount_tmpfs(Path::new(SHARED_MEMORY_DIR), "mode=1777")?;
+        memory: &Path,
+    ) -> io::Result<Vec<container::Mount>> {
+        let writable = |target: &str, content: Content| container::Mount {
+            target: target.to_owned(),
+            content,
+            is_read_only: false,
+        };
+        let hosts =
+            format!("127.0.0.1\tlocalhost {HOSTNAME}\n::1\tlocalhost ip6-localhost ip6-loopback\n");
+        let resolver = fs::read(RESOLVER_FILE).unwrap_or_default();
+
+        let mut mounts = vec![
+            writable(SHARED_MEMORY_DIR, Content::Memory("mode=1777".to_owned())),
+            writable(HOSTS_FILE, store(memory, hosts.as_bytes(), SETTINGS)?),
+            writable(RESOLVER_FILE, store(memory, &resolver, SETTINGS)?),
+        ];
+        mounts.extend(KERNEL_DIRS.map(|path| writable(path, Content::Path(path.into()))));
         if let Some((path, text)) = &run.script {
-            // A chroot gets only the task's own /dev, in which nothing is executable.
-            let path = Path::new(path);
-            mount_tmpfs(path.parent().unwrap_or(path), "mode=0755")?;
-            fs::write(path, text)?;
-            SCRIPT.apply(path)?;
+            mounts.push(writable(path, store(memory, text.as_bytes(), SCRIPT)?));
         }
 
-        let mut options = Vec::new();
-        for (index, (mount, files)) in run.mounts.iter().zip(inputs).enumerate() {
-            let Some(target) = &mount.target else { continue };
-            let path = Path::new(MOUNTS_DIR).join(index.to_string());
-            self.prepare_mount(mount, files.first(), &path)?;
-
-            let access = if mount.is_read_only { "ro" } else { "rw" };
-            let target = root.canonical(target)?;
-            options.push(format!("--volume={}:{}:{access}", path.display(), target.display()));
+        for (mount, files) in run.mounts.iter().zip(inputs) {
+            let Some(target) = mount.target.clone() else { continue };
+            let content = self.content(mount, files.first(), memory)?;
+            mounts.push(container::Mount { target, content, is_read_only: mount.is_read_only });
         }
-        Ok(options)
+        mounts.sort_by(|first, second| first.target.cmp(&second.target));
+        Ok(mounts)
     }
 
-    /// Makes the content of a mount appear at `path`.
-    fn prepare_mount(
+    fn content(
         &self,
         mount: &Mount,
         files: Option<&Selection>,
-        path: &Path,
-    ) -> io::Result<()> {
-        match (&mount.kind, files) {
-            (MountKind::Bind(_), Some(files)) if mount.is_read_only => bind(&files.path, path),
+        memory: &Path,
+    ) -> io::Result<Content> {
+        Ok(match (&mount.kind, files) {
+            (MountKind::Bind(_), Some(files)) if mount.is_read_only => {
+                Content::Path(files.path.clone())
+            }
             (MountKind::Bind(_), files) => {
-                let copy = tempfile::tempdir_in(self.workspace)?.keep();
-                bind(&fill(&copy, files)?, path)
+                Content::Path(fill(&tempfile::tempdir_in(self.workspace)?.keep(), files)?)
             }
             (MountKind::Cache { id, ownership, .. }, seed) => {
-                bind(&self.open_cache(id, *ownership, seed)?, path)
+                Content::Path(self.open_cache(id, *ownership, seed)?)
             }
             (MountKind::Tmpfs { bytes }, _) => {
-                mount_tmpfs(path, &bytes.map(|bytes| format!("size={bytes}")).unwrap_or_default())
+                Content::Memory(bytes.map(|bytes| format!("size={bytes}")).unwrap_or_default())
             }
             (MountKind::Secret { id, ownership, .. }, _) => {
-                fs::write(path, &self.request.secrets[id].0)?;
-                ownership.apply(path)
+                store(memory, &self.request.secrets[id].0, *ownership)?
             }
-        }
+        })
     }
 
     /// Returns the directory of a cache mount, which appears whole or not at all.
@@ -193,21 +198,30 @@ impl Runner<'_> {
     }
 }
 
-/// Returns the paths that Buildah will create for those [`NETWORK_FILES`] that are dangling links,
-/// each before its directory. Buildah would leave them in the image.
-fn missing_link_targets(root: &Root) -> io::Result<Vec<PathBuf>> {
-    let mut missing = Vec::new();
-    for name in NETWORK_FILES {
-        if !root.resolve_parent(Path::new(name))?.is_symlink() {
-            continue;
-        }
-        for path in root.canonical(name)?.ancestors() {
-            if !root.resolve(path)?.exists() {
-                missing.push(path.to_owned());
-            }
-        }
+/// Writes a new file into `directory`.
+fn store(directory: &Path, content: &[u8], ownership: Ownership) -> io::Result<Content> {
+    let path = tempfile::tempdir_in(directory)?.keep().join("file");
+    fs::write(&path, content)?;
+    ownership.apply(&path)?;
+    Ok(Content::Path(path))
+}
+
+/// Returns the paths in `root` that the mounts will create, each before its directory. As in
+/// BuildKit, the [`KERNEL_DIRS`] stay in the image.
+fn missing_mount_points(root: &Root, mounts: &[container::Mount]) -> io::Result<Vec<PathBuf>> {
+    let mut missing = BTreeSet::new();
+    for mount in mounts {
+        let target = root.resolve(&mount.target)?;
+        let created = target.ancestors().take_while(|path| !path.exists());
+        missing.extend(
+            created.filter_map(|path| path.strip_prefix(root.path()).ok().map(PathBuf::from)),
+        );
     }
-    Ok(missing)
+
+    missing.retain(|path| {
+        !KERNEL_DIRS.iter().any(|kept| Path::new("/").join(path) == Path::new(kept))
+    });
+    Ok(missing.into_iter().rev().collect())
 }
 
 fn remove_if_empty(root: &Root, paths: &[PathBuf]) -> io::Result<()> {
@@ -233,13 +247,4 @@ fn fill(parent: &Path, files: Option<&Selection>) -> io::Result<PathBuf> {
     let copy = root.resolve(NAME)?;
     files.ownership().apply(&copy)?;
     Ok(copy)
-}
-
-fn bind(source: &Path, target: &Path) -> io::Result<()> {
-    if source.is_dir() {
-        fs::create_dir(target)?;
-    } else {
-        File::create(target)?;
-    }
-    Ok(mount(Some(source), target, None::<&str>, MsFlags::MS_BIND, None::<&str>)?)
 }

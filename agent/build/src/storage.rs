@@ -1,12 +1,11 @@
-//! Reads Buildah's storage.
+//! Reads Buildah's storage, which has the base images.
 //!
-//! `buildah push` would compress all layers again for each build, and would drop `HEALTHCHECK` from
-//! an OCI layout. The files that this module reads are no public interface, but the version of
-//! Buildah is fixed, and the digest of each layer proves that it was read correctly.
+//! The files that this module reads are no public interface, but the version of Buildah is fixed,
+//! and the digest of each layer proves that it was read correctly.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::io::{self, ErrorKind, Write};
+use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use base64::Engine;
@@ -14,9 +13,9 @@ use base64::prelude::BASE64_STANDARD;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
-use crate::digest::{Digest, DigestWriter};
+use crate::digest::Digest;
 use crate::image::Image;
-use crate::tar_split;
+use crate::layer::{Layer, Origin};
 
 const LAYER_RECORDS: &str = "overlay-layers";
 const IMAGE_RECORDS: &str = "overlay-images";
@@ -32,24 +31,22 @@ pub struct Storage {
 
 #[derive(Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub struct Layer {
-    pub id: Digest,
-    pub parent: Option<Digest>,
+struct LayerRecord {
+    id: Digest,
+    parent: Option<Digest>,
     /// The digest of the layer's archive. It is missing while the layer is incomplete.
-    pub diff_digest: Option<Digest>,
-    /// The length of that archive.
+    diff_digest: Option<Digest>,
     #[serde(default)]
-    pub diff_size: u64,
+    diff_size: u64,
 }
 
-/// The result of one step of a build, or a base image.
 #[derive(Deserialize)]
 pub struct StoredImage {
     pub id: Digest,
     #[serde(default)]
     pub names: Vec<String>,
     /// The id of the top layer.
-    pub layer: Option<Digest>,
+    layer: Option<Digest>,
 }
 
 impl Storage {
@@ -65,13 +62,67 @@ impl Storage {
         self.directory.join("overlay-containers")
     }
 
-    /// Returns the layers, oldest first.
+    /// Returns the complete layers.
     pub fn layers(&self) -> io::Result<Vec<Layer>> {
-        read_list(&self.directory.join(LAYER_RECORDS).join("layers.json"))
+        Ok(self.records()?.values().filter_map(|record| self.layer(record)).collect())
+    }
+
+    /// Returns the layers of an image, the lowest first.
+    pub fn layers_of(&self, image: Digest) -> io::Result<Vec<Layer>> {
+        let missing = || io::Error::other("a base image is missing from the cache");
+        let image = self.images()?.into_iter().find(|other| other.id == image);
+        let mut records = self.records()?;
+
+        let mut layers = Vec::new();
+        let mut next = image.ok_or_else(missing)?.layer;
+        while let Some(id) = next {
+            let record = records.remove(&id).ok_or_else(missing)?;
+            layers.push(self.layer(&record).ok_or_else(missing)?);
+            next = record.parent;
+        }
+        layers.reverse();
+        Ok(layers)
+    }
+
+    /// Returns each image with the layers that no other image has.
+    pub fn images_with_own_layers(&self) -> io::Result<Vec<(StoredImage, Vec<Layer>)>> {
+        let images = self.images()?;
+        let records = self.records()?;
+        let parents = records.values().filter_map(|record| record.parent);
+        let mut users: BTreeMap<Digest, usize> = BTreeMap::new();
+        for id in parents.chain(images.iter().filter_map(|image| image.layer)) {
+            *users.entry(id).or_default() += 1;
+        }
+
+        let own = |id: Option<Digest>| records.get(&id?).filter(|record| users[&record.id] == 1);
+        let with_layers = images.into_iter().map(|image| {
+            let chain = std::iter::successors(own(image.layer), |record| own(record.parent));
+            let layers = chain.filter_map(|record| self.layer(record)).collect();
+            (image, layers)
+        });
+        Ok(with_layers.collect())
+    }
+
+    fn records(&self) -> io::Result<BTreeMap<Digest, LayerRecord>> {
+        let list =
+            read_list::<LayerRecord>(&self.directory.join(LAYER_RECORDS).join("layers.json"));
+        Ok(list?.into_iter().map(|record| (record.id, record)).collect())
+    }
+
+    fn layer(&self, record: &LayerRecord) -> Option<Layer> {
+        let name = record.id.hex();
+        let index = self.directory.join(LAYER_RECORDS).join(format!("{name}.tar-split.gz"));
+        Some(Layer {
+            id: record.id,
+            diff: record.diff_digest?,
+            bytes: record.diff_size,
+            files: self.directory.join(LAYER_FILES).join(name).join("diff"),
+            origin: Origin::Pulled { index },
+        })
     }
 
     /// Returns the images, oldest first.
-    pub fn images(&self) -> io::Result<Vec<StoredImage>> {
+    fn images(&self) -> io::Result<Vec<StoredImage>> {
         read_list(&self.directory.join(IMAGE_RECORDS).join("images.json"))
     }
 
@@ -91,31 +142,9 @@ impl Storage {
         self.directory.join(IMAGE_RECORDS).join(image.hex())
     }
 
-    /// Returns the latest layer with this archive.
-    pub fn layer(&self, diff: Digest) -> io::Result<Layer> {
-        let layer = self.layers()?.into_iter().rfind(|layer| layer.diff_digest == Some(diff));
-        layer.ok_or_else(|| io::Error::other("a layer is missing from the cache"))
-    }
-
-    /// Writes the archive of a layer. Fails at the end if the layer is damaged.
-    pub fn write_archive<W: Write>(&self, layer: &Layer, output: W) -> io::Result<W> {
-        let id = layer.id.hex();
-        let index = self.directory.join(LAYER_RECORDS).join(format!("{id}.tar-split.gz"));
-        let files = self.directory.join(LAYER_FILES).join(&id).join("diff");
-
-        let mut output = DigestWriter::new(output);
-        tar_split::assemble(&index, &files, &mut output)?;
-
-        let (output, digest) = output.finish();
-        if layer.diff_digest != Some(digest) {
-            return Err(io::Error::other("the cache is damaged, and the next build will clear it"));
-        }
-        Ok(output)
-    }
-
     /// Removes the files of the containers of killed builds. No build may run.
     pub fn remove_containers(&self) -> io::Result<()> {
-        let layers: BTreeSet<Digest> = self.layers()?.iter().map(|layer| layer.id).collect();
+        let layers: BTreeSet<Digest> = self.records()?.into_keys().collect();
         let directory = self.directory.join(LAYER_FILES);
 
         for entry in fs::read_dir(&directory).into_iter().flatten() {
@@ -146,6 +175,8 @@ fn read_list<T: DeserializeOwned>(path: &Path) -> io::Result<Vec<T>> {
 
 #[cfg(test)]
 pub mod tests {
+    use std::io::Write;
+
     use flate2::Compression;
     use flate2::write::GzEncoder;
     use serde_json::{Value, json};

@@ -1,4 +1,4 @@
-//! The cache of a role's builds, with the real Buildah.
+//! The cache of a role's builds.
 
 use std::fs;
 
@@ -75,7 +75,7 @@ fn cache_keeps_dependencies_within_its_size_and_survives_damage() -> Result<()> 
         let agent = &fixture.agents[0];
         let cache = agent.agent_work_dir().join("volumes/named/shop").join(BuildTask::CACHE_VOLUME);
         agent.script(&format!(
-            "cd '{}'; echo earlier boot >verified; truncate --size 0 storage/*/*/diff/dependencies",
+            "cd '{}'; echo earlier boot >verified; truncate --size 0 steps/*/files/dependencies",
             cache.display()
         ))?;
 

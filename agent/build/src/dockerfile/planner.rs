@@ -21,7 +21,7 @@ const FROM_USAGE: Error = Error::Usage("FROM IMAGE, or FROM IMAGE AS NAME");
 
 /// The source of base images.
 pub trait Registries {
-    /// Returns the id of an image's files, and its configuration. `name` has a host, and either a
+    /// Returns the id of an image, and its configuration. `name` has a host, and either a
     /// tag or a digest.
     fn pull(&mut self, name: &str, architecture: &str) -> Result<(Digest, Image), BuildFailure>;
 }

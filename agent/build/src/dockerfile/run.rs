@@ -136,11 +136,11 @@ impl MountOptions {
         }
         let target = target.map(|path| stage.resolve(&path));
         let is_valid = match &target {
-            Some(path) => path != "/" && !path.contains(':'),
+            Some(path) => path != "/",
             None => matches!(kind, MountKind::Secret { .. }),
         };
         if !is_valid {
-            let rule = "a mount needs a path below /, without a colon";
+            let rule = "a mount needs a path below /";
             return Err(Error::invalid("target", &target.unwrap_or_default(), rule));
         }
         Ok(Some(Mount { target, is_read_only, kind }))

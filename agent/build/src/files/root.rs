@@ -6,6 +6,8 @@ use std::{fs, io};
 
 use nix::errno::Errno;
 
+use super::account::{GROUPS, USERS, number};
+
 /// Maximum number of links in one path, as in Linux.
 const LINKS_MAX: usize = 40;
 
@@ -16,6 +18,10 @@ pub struct Root(PathBuf);
 impl Root {
     pub fn new(directory: PathBuf) -> Root {
         Root(directory)
+    }
+
+    pub fn path(&self) -> &Path {
+        &self.0
     }
 
     /// Follows all links in `path` as a process in this root would. The result need not exist.
@@ -48,12 +54,6 @@ impl Root {
         Ok(resolved)
     }
 
-    /// Like [`resolve`](Self::resolve), but returns the path that a process in this root sees.
-    pub fn canonical(&self, path: &str) -> io::Result<PathBuf> {
-        let resolved = self.resolve(path)?;
-        Ok(Path::new("/").join(resolved.strip_prefix(&self.0).map_err(io::Error::other)?))
-    }
-
     /// Like [`resolve`](Self::resolve), but does not follow a link in the last name.
     pub fn resolve_parent(&self, path: &Path) -> io::Result<PathBuf> {
         match path.parent().zip(path.file_name()) {
@@ -66,10 +66,10 @@ impl Root {
     /// group, and an unknown name stands for root.
     pub fn owner(&self, text: &str) -> (u32, u32) {
         let (user, group) = text.split_once(':').unwrap_or((text, ""));
-        let uid = self.id("/etc/passwd", user, 2);
+        let uid = self.id(USERS, user, 2);
         let gid = match group {
-            "" => self.id("/etc/passwd", user, 3),
-            _ => self.id("/etc/group", group, 2),
+            "" => self.id(USERS, user, 3),
+            _ => self.id(GROUPS, group, 2),
         };
         (uid.unwrap_or(0), gid.unwrap_or(0))
     }
@@ -79,12 +79,16 @@ impl Root {
             return Some(id);
         }
 
+        number(self.table(database).iter().find(|line| line[0] == name)?, column)
+    }
+
+    /// Returns the fields in each line of a file such as `/etc/passwd`.
+    pub(super) fn table(&self, path: &str) -> Vec<Vec<String>> {
         // Reading a pipe would never end.
-        let path = self.resolve(database).ok().filter(|path| path.is_file())?;
-        let content = fs::read(path).ok()?;
+        let path = self.resolve(path).ok().filter(|path| path.is_file());
+        let content = path.and_then(|path| fs::read(path).ok()).unwrap_or_default();
         let text = String::from_utf8_lossy(&content);
-        let line = text.lines().find(|line| line.split(':').next() == Some(name))?;
-        line.split(':').nth(column)?.parse().ok()
+        text.lines().map(|line| line.split(':').map(str::to_owned).collect()).collect()
     }
 }
 

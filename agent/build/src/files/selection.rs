@@ -17,8 +17,6 @@ use crate::plan::absolute;
 const WILDCARDS: [char; 3] = ['*', '?', '['];
 /// In a source of `COPY --parents`, the directories before this text are not kept.
 const PIVOT: &str = "/./";
-/// The prefix of the extended attributes that belong to Buildah's storage.
-const OVERLAY_ATTRIBUTES: &[u8] = b"user.overlay.";
 /// The limit of Linux for an extended attribute, and for the names of a file's attributes.
 const ATTRIBUTE_BYTES_MAX: usize = 64 << 10;
 
@@ -42,7 +40,7 @@ pub struct Selection {
 
 pub(super) struct Entry {
     /// The path below [`Selection::path`].
-    relative: PathBuf,
+    pub(super) relative: PathBuf,
     pub(super) metadata: Metadata,
     /// False for a directory that only leads to chosen files.
     pub(super) is_chosen: bool,
@@ -216,7 +214,7 @@ pub(super) fn extended_attributes(path: &Path) -> io::Result<Vec<(OsString, Vec<
 
     let mut attributes = Vec::new();
     for name in names.split(|&byte| byte == 0) {
-        if !name.is_empty() && !name.starts_with(OVERLAY_ATTRIBUTES) {
+        if !name.is_empty() {
             let (value, _) = lgetxattr(path, name, &mut value_buffer)?;
             attributes.push((OsStr::from_bytes(name).to_owned(), value.to_vec()));
         }
