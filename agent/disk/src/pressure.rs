@@ -25,7 +25,7 @@ pub enum Cleanup {
     OldCaches,
     /// Images and cached files that were not used recently.
     OldImages,
-    /// The built images that only old releases need.
+    /// The built images that only old releases need, after the images that no definition names.
     OldReleases,
     /// The unused steps in the cache of a running build, which only that build can remove.
     CachedSteps,

@@ -75,9 +75,10 @@ pub(crate) enum Builtin {
 }
 
 impl Builtin {
+    pub(crate) const ALL: [Builtin; 3] = [Builtin::Tar, Builtin::Backup, Builtin::Build];
+
     pub(crate) fn parse(text: &str) -> Option<Builtin> {
-        let images = [Builtin::Tar, Builtin::Backup, Builtin::Build];
-        images.into_iter().find(|image| image.reference() == text)
+        Builtin::ALL.into_iter().find(|image| image.reference() == text)
     }
 
     pub(crate) fn reference(self) -> &'static str {

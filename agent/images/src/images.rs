@@ -215,10 +215,11 @@ impl Images {
         self.existing_store().ok().flatten().map_or(0, |store| store.reclaim(bytes, recent))
     }
 
-    /// Removes the oldest built image that is [expendable](crate::KeptImages::set_expendable).
-    /// Returns false if there is no such image. Logs failures.
-    pub fn remove_old_release(&self) -> bool {
-        self.0.store.get().is_some_and(|store| store.remove_old_release())
+    /// Removes the oldest built image that is [expendable](crate::KeptImages::set_expendable), or
+    /// up to `bytes` of the images that go before it. Returns false if there is no such image. Logs
+    /// failures.
+    pub fn remove_old_release(&self, bytes: u64) -> bool {
+        self.0.store.get().is_some_and(|store| store.remove_old_release(bytes))
     }
 
     /// Returns the disk space of the store, which is zero if the store was never opened.
@@ -338,7 +339,7 @@ impl Images {
         blocking(move || images.store().cloned()).await
     }
 
-    fn qualify(&self, reference: Reference) -> Reference {
+    pub(crate) fn qualify(&self, reference: Reference) -> Reference {
         reference.qualified(self.0.config.default_host())
     }
 

@@ -34,6 +34,7 @@ pub(crate) use store::KeptStore;
 use crate::images::Images;
 use crate::manifest::Descriptor;
 use crate::pull::{PullError, Reporter};
+use crate::reference::Reference;
 use crate::registry::Repository;
 use crate::store::{ImageStore, KEPT_DIR, Origin, StoreError};
 use crate::sync::blocking;
@@ -158,13 +159,19 @@ impl KeptImages {
     }
 
     /// Lets other work take the space of `images`, in this order, for
-    /// [a short time](mezzo_builds::EXPENDABLE_LEASE). Returns whether all of them are still kept.
+    /// [a short time](mezzo_builds::EXPENDABLE_LEASE). The unused images that are not `needed` go
+    /// first. Returns whether all of `images` are still kept.
     ///
     /// # Errors
     /// Fails if an existing store cannot be opened.
-    pub fn set_expendable(&self, images: Vec<BuiltImage>) -> Result<bool, StoreError> {
+    pub fn set_expendable(
+        &self,
+        images: Vec<BuiltImage>,
+        needed: Vec<Reference>,
+    ) -> Result<bool, StoreError> {
+        let needed = needed.into_iter().map(|image| self.images.qualify(image)).collect();
         match self.images.existing_store()? {
-            Some(store) => Ok(store.kept.set_expendable(images)),
+            Some(store) => Ok(store.kept.set_expendable(images, needed)),
             None => Ok(images.is_empty()),
         }
     }

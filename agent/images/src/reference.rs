@@ -109,6 +109,10 @@ pub(crate) enum Rule {
 }
 
 impl Reference {
+    pub(crate) fn of_builtin(image: Builtin) -> Reference {
+        Reference { location: Location::Builtin(image), tag: None, digest: None }
+    }
+
     /// Adds the host of the default registry to a name without a host.
     pub(crate) fn qualified(mut self, default_host: Option<&str>) -> Reference {
         if let (Location::DefaultRegistry { repository }, Some(host)) =
@@ -150,7 +154,7 @@ impl Reference {
         };
 
         if let Some(image) = Builtin::parse(text) {
-            return Ok(Reference { location: Location::Builtin(image), tag: None, digest: None });
+            return Ok(Reference::of_builtin(image));
         }
         if let Some(name) = name.strip_prefix(appc::SCHEME) {
             let location = Location::Appc(AppcName::parse(name)?);

@@ -5,7 +5,7 @@ use std::io::ErrorKind;
 use mezzo_access::{AuditGuard, Caller, SchedulerKind};
 use mezzo_agent_images::{HolderError, KeepError, KeepRequest, KeptImage, KeptImages, PullError};
 use mezzo_authorization::Action;
-use mezzo_builds::{BuiltImage, EXPENDABLE_IMAGES_MAX};
+use mezzo_builds::{BuiltImage, EXPENDABLE_IMAGES_MAX, NEEDED_IMAGES_MAX};
 use mezzo_proto::v1::agent::{
     self as wire, CopyImageRequest, KeepImageRequest, KeptBlob, ListKeptImagesRequest,
     ListKeptImagesResponse, RemoveKeptImageRequest, RemoveKeptImageResponse,
@@ -21,7 +21,7 @@ use super::operator_grpc::{file_error_status, http_error_status};
 use super::sandbox_layout::SandboxLayout;
 
 /// Maximum size of a request. The largest request lists expendable images.
-pub(super) const REQUEST_BYTES_MAX: usize = EXPENDABLE_IMAGES_MAX << 10;
+pub(super) const REQUEST_BYTES_MAX: usize = (EXPENDABLE_IMAGES_MAX + NEEDED_IMAGES_MAX) << 10;
 
 #[derive(Debug)]
 pub(super) struct Api {
@@ -143,11 +143,13 @@ impl built_images_server::BuiltImages for Api {
         request: Request<SetExpendableImagesRequest>,
     ) -> Result<Response<SetExpendableImagesResponse>, Status> {
         authorize(&Caller::of(request.extensions()))?;
-        let names = request.into_inner().images;
-        let images = names.iter().map(|name| parse(name)).collect::<Result<_, _>>()?;
+        let SetExpendableImagesRequest { images, needed_images } = request.into_inner();
+        let images = images.iter().map(|name| parse(name)).collect::<Result<_, _>>()?;
+        // A definition may name an image that no agent could have.
+        let needed = needed_images.iter().filter_map(|name| name.parse().ok()).collect();
 
         let kept = self.kept.clone();
-        let keeps_all = spawn_blocking(move || kept.set_expendable(images)).await;
+        let keeps_all = spawn_blocking(move || kept.set_expendable(images, needed)).await;
         let keeps_all = keeps_all.map_err(internal)?.map_err(internal)?;
         Ok(Response::new(SetExpendableImagesResponse { keeps_all }))
     }

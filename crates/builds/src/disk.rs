@@ -8,6 +8,8 @@ pub const EXPENDABLE_LEASE: Duration = Duration::from_secs(120);
 
 /// Number of expendable images that the scheduler names at once. It names more as they give way.
 pub const EXPENDABLE_IMAGES_MAX: usize = 256;
+/// Number of different images of current definitions that the scheduler names with them.
+pub const NEEDED_IMAGES_MAX: usize = 4096;
 
 /// Enough for the context, the steps and the compressed layers of a large build.
 const WORKING_ROOM_MAX: u64 = 10 << 30;

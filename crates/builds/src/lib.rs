@@ -15,7 +15,10 @@ mod task;
 
 pub use build::{Build, Dockerfile, NamedContext, SecretSource};
 pub use built_image::{BuiltImage, BuiltImageError};
-pub use disk::{EXPENDABLE_IMAGES_MAX, EXPENDABLE_LEASE, cache_share, image_share, working_room};
+pub use disk::{
+    EXPENDABLE_IMAGES_MAX, EXPENDABLE_LEASE, NEEDED_IMAGES_MAX, cache_share, image_share,
+    working_room,
+};
 pub use ignore_file::{Glob, IgnoreFile, PatternError, Verdict};
 pub use outcome::{BuildFailure, FailureKind, Outcome};
 pub use request::{BuildRequest, BuildSecret};

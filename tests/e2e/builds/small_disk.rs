@@ -62,6 +62,11 @@ fn old_images_give_way_to_fifty_releases() -> Result<()> {
             "app create db --image busybox --mount data:/data {QUICK} -- sleep 9999"
         ))?;
         fixture.run("exec db -- sh -c 'echo 4711 >/data/orders'")?;
+        for name in ["named", "unnamed"] {
+            fixture.hub.push_busybox(&format!("library/{name}"), &format!("touch {name}"), &[])?;
+        }
+        fixture.run("job create report --image named --wait -- /bin/true")?;
+        fixture.run("run --image unnamed -- /bin/true")?;
 
         let mut cold_builds = 0;
         for version in 1..=RELEASES {
@@ -69,6 +74,8 @@ fn old_images_give_way_to_fifty_releases() -> Result<()> {
         }
         ensure!(cold_builds == 1, "{cold_builds} builds have repeated the first step");
         ensure!(disk_findings(fixture)?.is_empty());
+        let pulled = fixture.operator().run(&["images", "ls"])?;
+        ensure!(pulled.contains("/named") && !pulled.contains("/unnamed"), "{pulled}");
 
         let is_gone = |row: &Value| row["image_gone"] == true;
         let versions = retry("the gone images", || {

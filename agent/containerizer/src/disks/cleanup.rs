@@ -79,7 +79,7 @@ impl Cleaner<'_> {
             // A built image has only a few files.
             Cleanup::OldReleases if shortage.missing.bytes == 0 => false,
             Cleanup::OldReleases => {
-                self.delete_on_thread(kind, move || images.remove_old_release()).await
+                self.delete_on_thread(kind, move || images.remove_old_release(bytes)).await
             }
             Cleanup::CachedSteps => self.wait_for_builds().await,
             Cleanup::Sandboxes => self.remove_sandboxes().await,

@@ -20,6 +20,7 @@ use super::error::KeepError;
 use super::expendable::Expendable;
 use super::image::KeptImage;
 use crate::digest::Digest;
+use crate::reference::Reference;
 use crate::store::{StoreError, delete, list_directory, sync_directory};
 
 /// Maximum number of blobs that the records name together, and for one top-level role. It bounds
@@ -141,19 +142,28 @@ impl KeptStore {
     }
 
     /// Replaces the expendable images. Returns whether the store has all of them.
-    pub(super) fn set_expendable(&self, mut images: Vec<BuiltImage>) -> bool {
+    pub(super) fn set_expendable(
+        &self,
+        mut images: Vec<BuiltImage>,
+        needed: Vec<Reference>,
+    ) -> bool {
         let mut index = self.index.lock();
         let count = images.len();
         images.retain(|image| index.images.contains_key(image));
 
         let keeps_all = images.len() == count;
-        index.expendable = Expendable::new(images, Instant::now());
+        index.expendable = Expendable::new(images, needed, Instant::now());
         keeps_all
     }
 
     /// Keeps an image from giving way until the next list, because it is needed again.
     pub(crate) fn protect(&self, image: &BuiltImage) {
         self.index.lock().expendable.withdraw(image);
+    }
+
+    /// Returns the images that current definitions have lately named.
+    pub(crate) fn needed(&self) -> Vec<Reference> {
+        self.index.lock().expendable.needed(Instant::now()).to_vec()
     }
 
     pub(crate) fn has_expendable(&self) -> bool {

@@ -9,6 +9,7 @@ use super::blobs::Origin;
 use super::index::is_leased;
 use super::removal::Removal;
 use super::{ImageStore, Recent, RemoveError, Space, StoreError};
+use crate::builtin::Builtin;
 use crate::digest::Digest;
 use crate::reference::Reference;
 
@@ -30,11 +31,21 @@ impl ImageStore {
     /// configured `disk_headroom`. Errors are logged instead of returned.
     pub(crate) fn collect(&self, extra_bytes: u64) {
         let missing_bytes = || Ok(self.retention.missing_bytes(self.space()?, extra_bytes));
-        log_removal(self.free(missing_bytes, Recent::Keep, &[]));
+        log_removal(self.free(missing_bytes, Recent::Keep, &self.kept.needed()));
     }
 
     pub(crate) fn reclaim(&self, bytes: u64, recent: Recent) -> u64 {
-        log_removal(self.free(|| Ok(bytes), recent, &[]))
+        // Only the last resort takes the images of current definitions.
+        let needed = if recent == Recent::Keep { self.kept.needed() } else { Vec::new() };
+        log_removal(self.free(|| Ok(bytes), recent, &needed))
+    }
+
+    /// Removes images that no current definition names, however recent. Returns the freed bytes.
+    pub(super) fn reclaim_unneeded(&self, bytes: u64) -> u64 {
+        // The next build or backup would assemble its image again.
+        let mut needed = self.kept.needed();
+        needed.extend(Builtin::ALL.map(Reference::of_builtin));
+        log_removal(self.free(|| Ok(bytes), Recent::Remove, &needed))
     }
 
     pub(crate) fn prune(&self, excluded: &[Reference]) -> Result<PruneSummary, StoreError> {

@@ -1,6 +1,5 @@
 //! Makes room for an image that arrives. Data gives way in the order of the agent's other cleanups:
-//! old build caches, old unpacked images, the built images of old releases, recent caches, and
-//! recent images.
+//! old build caches, old unpacked images, old releases, recent caches, and recent images.
 
 use std::error::Error;
 use std::time::Duration;
@@ -46,8 +45,13 @@ impl ImageStore {
         Ok(true)
     }
 
-    /// Removes the oldest expendable image. Returns whether an image was removed.
-    pub(crate) fn remove_old_release(&self) -> bool {
+    /// Removes the oldest expendable image, unless unused images that can be pulled again free some
+    /// of the missing `bytes`. Returns whether an image was removed.
+    pub(crate) fn remove_old_release(&self, bytes: u64) -> bool {
+        if self.kept.has_expendable() && self.reclaim_unneeded(bytes) > 0 {
+            return true;
+        }
+
         self.kept.remove_expendable().unwrap_or_else(|error| {
             tracing::warn!(error = &error as &dyn Error, "could not remove an old release's image");
             false
@@ -80,7 +84,7 @@ impl ImageStore {
     fn free_old_data(&self, bytes: u64) -> bool {
         self.delete_build_cache(BuildTask::HANDOVER_TIME)
             || self.reclaim(bytes, Recent::Keep) > 0
-            || self.remove_old_release()
+            || self.remove_old_release(bytes)
     }
 
     fn delete_build_cache(&self, idle_time: Duration) -> bool {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use mezzo_apps_model::built::{BuildTaskId, KeepImage, KeptImage};
-use mezzo_builds::{BuildTask, BuiltImage, FailureKind, Outcome};
+use mezzo_builds::{BuildFailure, BuildTask, BuiltImage, FailureKind, Outcome};
 use mezzo_sdk::v1::task_status::Reason;
 use mezzo_sdk::v1::{AgentId, TaskState, TaskStatus};
 use mezzo_sdk::{Image, Secret, Task, Volume};
@@ -190,10 +190,10 @@ impl<'b> Builder<'b> {
         let build = async {
             let status = task.next_status().await?;
             output.finish(false).await;
-            match status.state() {
-                TaskState::TaskFinished => Ok(()),
-                _ if has_filled_disk(&status) => {
-                    Err(add_disk_advice(explain(&status), global, &agent_id).await)
+            match (status.state(), failure_of(&status)) {
+                (TaskState::TaskFinished, _) => Ok(()),
+                (_, Some(failure)) if failure.kind == FailureKind::DiskFull => {
+                    Err(add_disk_advice(Failure::of(&failure), global, &agent_id).await)
                 }
                 _ => Err(explain(&status)),
             }
@@ -222,21 +222,19 @@ fn explain(status: &TaskStatus) -> Failure {
     if OutOfMemory::of(status).is_some() {
         return Failure::new(message).hint(memory_hint);
     }
-    // The agent's own message has remedies that a build cannot follow.
-    if status.reason() == Reason::ContainerLimitationDisk {
-        return Failure::of(&FailureKind::DiskFull.because("the agent has stopped the build"));
-    }
-
-    match status.data.as_deref().and_then(Outcome::parse) {
-        Some(Outcome::Failed(failure)) => Failure::of(&failure),
-        Some(Outcome::Succeeded) | None => Failure::new(message),
-    }
+    failure_of(status).map_or_else(|| Failure::new(message), |failure| Failure::of(&failure))
 }
 
-fn has_filled_disk(status: &TaskStatus) -> bool {
-    let outcome = status.data.as_deref().and_then(Outcome::parse);
-    status.reason() == Reason::ContainerLimitationDisk
-        || matches!(outcome, Some(Outcome::Failed(it)) if it.kind == FailureKind::DiskFull)
+fn failure_of(status: &TaskStatus) -> Option<BuildFailure> {
+    // The agent's own message has remedies that a build cannot follow.
+    if status.reason() == Reason::ContainerLimitationDisk {
+        return Some(FailureKind::DiskFull.because("the agent has stopped the build"));
+    }
+
+    match Outcome::parse(status.data.as_deref()?)? {
+        Outcome::Failed(failure) => Some(failure),
+        Outcome::Succeeded => None,
+    }
 }
 
 /// Adds the largest users of the disk, which the agent reports once the build's files are gone.

@@ -1,10 +1,12 @@
 //! Has agents keep, copy, remove and list built images.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use mezzo_apps_core::{ImageAnswer, ImageCall, ImageWork, StoredImage};
+use mezzo_apps_core::{Catalog, ImageAnswer, ImageCall, ImageWork, StoredImage};
+use mezzo_apps_model::PathId;
 use mezzo_apps_model::built::KeepImage;
-use mezzo_builds::{BuildTask, BuiltImageError};
+use mezzo_builds::{BuildTask, BuiltImageError, NEEDED_IMAGES_MAX};
 use mezzo_sdk::v1::agent::{KeepImageRequest, KeptImage};
 use mezzo_sdk::{Agent, Master, OperatorError, v1};
 use mezzo_telemetry::chain;
@@ -49,15 +51,26 @@ impl From<OperatorError> for CallError {
     }
 }
 
+/// Returns the images of all current definitions, if `work` tells them to an agent.
+pub(super) fn needed_images(work: &ImageWork, catalog: &Catalog) -> Vec<String> {
+    if !matches!(work, ImageWork::SetExpendable(_)) {
+        return Vec::new();
+    }
+
+    let names = catalog.apps(&PathId::root()).flat_map(|app| app.pinned_images());
+    BTreeSet::from_iter(names).into_iter().take(NEEDED_IMAGES_MAX).collect()
+}
+
 /// Returns the agent's answer, or the reason for a failure.
 pub(super) async fn run(
     directory: &Directory,
     master: &Master,
     call: &ImageCall,
+    needed_images: Vec<String>,
 ) -> Result<ImageAnswer, String> {
     let calling = async {
         let agent = in_time(ANSWER_TIMEOUT, directory.connect(master, &call.agent)).await?;
-        ask(&agent, &call.work).await
+        ask(&agent, &call.work, needed_images).await
     };
 
     calling.await.map_err(|error| {
@@ -67,7 +80,7 @@ pub(super) async fn run(
     })
 }
 
-async fn ask(agent: &Agent, work: &ImageWork) -> Result<ImageAnswer, CallError> {
+async fn ask(agent: &Agent, work: &ImageWork, needed_images: Vec<String>) -> Result<ImageAnswer, CallError> {
     match work {
         ImageWork::Keep { request, bytes_max } => {
             let image = in_time(TRANSFER_TIMEOUT, keep(agent, request, *bytes_max)).await?;
@@ -90,7 +103,8 @@ async fn ask(agent: &Agent, work: &ImageWork) -> Result<ImageAnswer, CallError> 
         }
         ImageWork::SetExpendable(images) => {
             let names = images.iter().map(ToString::to_string).collect();
-            let keeps_all = in_time(ANSWER_TIMEOUT, agent.set_expendable_images(names)).await?;
+            let setting = agent.set_expendable_images(names, needed_images);
+            let keeps_all = in_time(ANSWER_TIMEOUT, setting).await?;
             Ok(if keeps_all { ImageAnswer::Done } else { ImageAnswer::Lacking })
         }
     }

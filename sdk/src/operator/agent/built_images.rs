@@ -68,12 +68,17 @@ impl Agent {
     }
 
     /// Lets the agent remove `images`, in this order, if other work needs their space within the
-    /// next two minutes. Returns whether the agent still keeps all of them.
+    /// next two minutes. Unused images other than `needed_images` go first. Returns whether the
+    /// agent still keeps all of `images`.
     ///
     /// # Errors
     /// Returns an [`OperatorError`] if the agent refuses the call or the connection is lost.
-    pub async fn set_expendable_images(&self, images: Vec<String>) -> Result<bool, OperatorError> {
-        let request = SetExpendableImagesRequest { images };
+    pub async fn set_expendable_images(
+        &self,
+        images: Vec<String>,
+        needed_images: Vec<String>,
+    ) -> Result<bool, OperatorError> {
+        let request = SetExpendableImagesRequest { images, needed_images };
         let answer = self.built_images("SetExpendableImages")?.set_expendable(request).await;
         let answer = answer.map_err(|status| self.status_error("SetExpendableImages", status))?;
         Ok(answer.into_inner().keeps_all)
