@@ -41,4 +41,3 @@ pub use offline::recovery::{Recovery, RecoveryError, recover_from_minority};
 pub use offline::repair::repair;
 pub use offline::restore::{RestoreError, Restored, restore};
 pub use offline::store_contents::{MasterLine, StoreContents, Summary};
-pub use registry::oldest_format::StoreError;

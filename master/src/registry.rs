@@ -1,7 +1,6 @@
 //! The replicated state on this master's disk, and how the log changes it.
 
 pub(crate) mod keys;
-pub(crate) mod oldest_format;
 pub(crate) mod replica;
 pub(crate) mod standby;
 pub(crate) mod store;

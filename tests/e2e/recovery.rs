@@ -5,6 +5,7 @@ mod log_tools;
 mod lost_volumes;
 pub mod masters;
 mod partition;
+mod releases;
 mod rolling;
 mod silent_agents;
 mod silent_leader;

@@ -35,6 +35,7 @@ const PURE: &[&str] = &[
     "mezzo-authorization",
     "mezzo-backups",
     "mezzo-builds",
+    "mezzo-format",
     "mezzo-free-text",
     "mezzo-limits",
     "mezzo-text",

@@ -3,10 +3,14 @@
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use mezzo_backups::{ErrorKind, Repository, SavedVolume, Snapshot, SnapshotId, StepError, Volume};
+use mezzo_format::{Format, ReadError};
 use serde::{Deserialize, Serialize};
 
 /// Begins the tag with the label as JSON. Base64 hides the commas, at which restic splits tags.
 const PREFIX: &str = "mezzo=";
+/// Begins the tag with the number of the label's format.
+const FORMAT_PREFIX: &str = "format=";
+const FORMAT: Format = Format::new(&[]);
 
 /// The purpose of a snapshot. All later versions must be able to read this format.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -40,9 +44,16 @@ impl Label {
     ///
     /// # Errors
     /// The label has an unknown format.
-    pub fn from_tags(tags: &[String]) -> Option<Result<Label, serde_json::Error>> {
-        let encoded = tags.iter().find_map(|tag| tag.strip_prefix(PREFIX))?;
-        Some(serde_json::from_slice(&URL_SAFE_NO_PAD.decode(encoded).unwrap_or_default()))
+    pub fn from_tags(tags: &[String]) -> Option<Result<Label, ReadError>> {
+        let find = |prefix: &str| tags.iter().find_map(|tag| tag.strip_prefix(prefix));
+        let json = URL_SAFE_NO_PAD.decode(find(PREFIX)?).unwrap_or_default();
+        Some(Label::parse(&json, find(FORMAT_PREFIX).and_then(|number| number.parse().ok())))
+    }
+
+    fn parse(json: &[u8], format: Option<u64>) -> Result<Label, ReadError> {
+        let mut label = serde_json::from_slice(json)?;
+        FORMAT.migrate(format, &mut label)?;
+        Ok(serde_json::from_value(label)?)
     }
 
     /// Returns the label, after tags for people who use restic by hand.
@@ -56,7 +67,8 @@ impl Label {
         let json = serde_json::to_vec(self).map_err(|error| ErrorKind::Other.because(error))?;
 
         let encoded = format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(json));
-        Ok(vec![kind.to_owned(), name.to_owned(), encoded])
+        let format = format!("{FORMAT_PREFIX}{}", FORMAT.newest());
+        Ok(vec![kind.to_owned(), name.to_owned(), format, encoded])
     }
 }
 
@@ -85,5 +97,8 @@ mod tests {
         let tags = label.to_tags().unwrap();
         assert_eq!(tags[..2], ["commit", "1f"]);
         assert_eq!(Label::from_tags(&tags).unwrap().unwrap(), label);
+
+        let newer = [vec!["format=1000".to_owned()], tags].concat();
+        assert!(matches!(Label::from_tags(&newer), Some(Err(ReadError::Newer(_)))));
     }
 }

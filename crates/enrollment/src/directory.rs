@@ -7,6 +7,7 @@ use std::time::{Duration, SystemTime};
 
 use mezzo_access::{Fingerprint, IdentityFlags, Roster};
 use mezzo_atomic_file::Draft;
+use mezzo_format::Format;
 use rcgen::{KeyPair, PublicKeyData};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -25,6 +26,8 @@ const KEY: &str = "key.pem";
 const PENDING_KEY: &str = "pending-key.pem";
 const ENROLLMENT: &str = "enrollment.json";
 const ROSTER: &str = "roster.json";
+/// The format of both JSON files.
+const FORMAT: Format = Format::new(&[]);
 const MASTERS: &str = "masters";
 /// Exists from the creation of the CA until the first master has created the replicated log.
 const NEW_CLUSTER: &str = "new-cluster";
@@ -259,7 +262,7 @@ impl Directory {
     }
 
     fn read_json<T: DeserializeOwned>(&self, name: &str) -> Result<T> {
-        serde_json::from_str(&self.read(name)?).map_err(|error| EnrollmentError::Read {
+        FORMAT.read(self.read(name)?.as_bytes()).map_err(|error| EnrollmentError::Read {
             path: self.0.join(name),
             source: error.into(),
         })
@@ -270,7 +273,9 @@ impl Directory {
     }
 
     fn write_json(&self, name: &str, value: &impl Serialize) -> Result<()> {
-        self.replace(name, |file| file.write_all(&serde_json::to_vec_pretty(value)?))
+        self.replace(name, |file| {
+            file.write_all(&serde_json::to_vec_pretty(&FORMAT.numbered(value))?)
+        })
     }
 
     fn replace(&self, name: &str, fill: impl FnOnce(&mut Draft) -> io::Result<()>) -> Result<()> {

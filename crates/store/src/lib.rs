@@ -65,7 +65,7 @@ pub use layout::Layout;
 pub use merged_batch::MergedBatch;
 pub use open::erase;
 pub use report::RepairReport;
-pub use salvage::{FamilyContents, Salvage, SalvageError, peek};
+pub use salvage::{FamilyContents, Salvage, SalvageError};
 pub use store::{ClaimError, Progress, Store};
 pub use sync_latency::Slowness;
 pub use ticket::Ticket;

@@ -314,14 +314,6 @@ fn options() -> Options {
     options
 }
 
-/// Reads one value from the store in `dir` without changing any file, unlike [`Store::open`].
-/// Returns `None` if the store or the value is missing or unreadable.
-pub fn peek(dir: &Path, family: &str, key: &[u8]) -> Option<Vec<u8>> {
-    let db = open_for_reading(dir).ok()?;
-    let handle = db.cf_handle(family)?;
-    db.get_cf(handle, key).ok().flatten()
-}
-
 fn open_for_reading(dir: &Path) -> Result<DB, rocksdb::Error> {
     let options = options();
     let cache = tuning::cache();

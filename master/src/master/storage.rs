@@ -13,10 +13,9 @@ use super::MasterError;
 use crate::cluster::node_identity::NodeIdentity;
 use crate::flags::Flags;
 use crate::metrics;
-use crate::registry::oldest_format;
 use crate::registry::replica::Replica;
 use crate::registry::standby::Standby;
-use crate::registry::store::{RegistryError, RegistryStore, store_path};
+use crate::registry::store::{RegistryStore, store_path};
 
 /// The master's state on disk.
 pub(super) struct Storage {
@@ -41,12 +40,8 @@ impl Storage {
             return Err(MasterError::RegistryLost(flags.work_dir.clone()));
         }
 
-        let registry_error =
-            |source| MasterError::Registry { path: flags.work_dir.clone(), source };
-        oldest_format::check_store(&flags.work_dir)
-            .map_err(|too_old| registry_error(RegistryError::TooOld(too_old)))?;
-        let registry = RegistryStore::open_up_to(&flags.work_dir, flags.format());
-        let registry = registry.map_err(registry_error)?;
+        let registry = RegistryStore::open_up_to(&flags.work_dir, flags.format())
+            .map_err(|source| MasterError::Registry { path: flags.work_dir.clone(), source })?;
         Ok(Self { registry, enrolled, syncs: Timer::new(), fetch: Timer::new() })
     }
 

@@ -11,12 +11,11 @@ use std::io::{self, BufRead, BufReader, Read, Write};
 use std::path::{Path, PathBuf};
 
 use mezzo_clock::Clock;
-use mezzo_store::{FamilyContents, ReadError, Store};
+use mezzo_store::{FamilyContents, ReadError, SalvageError, Store};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 use crate::offline::store_contents::StoreContents;
-use crate::registry::oldest_format::StoreError;
 use crate::registry::store::{APPLIED_KEY, META, REGISTRY, STATE, cluster_id};
 
 /// File format version. Increase it if an older release could not read the file or its records.
@@ -31,7 +30,7 @@ const END_MARKER: u8 = 0xff;
 #[derive(Debug, thiserror::Error)]
 pub enum BackupError {
     #[error("could not read the master's store")]
-    ReadStore(#[source] StoreError),
+    ReadStore(#[source] SalvageError),
     #[error("cannot back up, because the master's records are damaged: {fault}")]
     Damaged { fault: String },
     #[error("could not read the registry for the backup")]

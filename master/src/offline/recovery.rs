@@ -13,21 +13,20 @@ use std::path::{Path, PathBuf};
 use mezzo_master_core::{NEWEST_FORMAT, check_known};
 use mezzo_proto::storage::v1::CommandBatch;
 use mezzo_replicated_log::{Content, FAMILIES, Inspection};
-use mezzo_store::{FamilyContents, RepairReport};
+use mezzo_store::{FamilyContents, RepairReport, SalvageError};
 use prost::Message;
 
 use crate::offline::ended_maintenance::EndedMaintenance;
 use crate::offline::peers::{StoredMembership, describe_master};
 use crate::offline::repair::RepairedStore;
 use crate::offline::rewind::Rewind;
-use crate::registry::oldest_format::StoreError;
 use crate::registry::store::{APPLIED_KEY, META, add_entry, layout};
 
 /// Reason why the recovery failed. The store is unchanged.
 #[derive(Debug, thiserror::Error)]
 pub enum RecoveryError {
     #[error("could not read or replace the master's store")]
-    Store(#[source] StoreError),
+    Store(#[source] SalvageError),
     #[error(
         "this is the cluster's only master, so it needs no recovery; start it with `mezzo master \
          --work-dir {0}`"
@@ -99,7 +98,7 @@ pub fn recover_from_minority(
             }
         }
         let old_store_path = salvage.replace_and_keep(&dir, &layout(), "of-the-old-group");
-        report.replaced = Some(old_store_path.map_err(|error| RecoveryError::Store(error.into()))?);
+        report.replaced = Some(old_store_path.map_err(RecoveryError::Store)?);
     }
 
     let work_dir = work_dir.to_owned();

@@ -11,22 +11,21 @@ mod registry;
 use std::path::{Path, PathBuf};
 
 use mezzo_replicated_log::Inspection;
-use mezzo_store::{FamilyContents, RepairReport, Salvage};
+use mezzo_store::{FamilyContents, RepairReport, Salvage, SalvageError};
 
 use self::registry::{
     repair_framework_state, repair_masters, repair_operations_and_settings, repair_registry,
 };
 use crate::offline::peers::StoredMembership;
-use crate::registry::oldest_format::{StoreError, read_store};
 use crate::registry::store::{APPLIED_KEY, layout, store_path};
 
 /// Checks the store of the stopped master in `work_dir`. Replaces it with the recoverable records
 /// if `replace` is set, the store is damaged, and the master has no peers.
 ///
 /// # Errors
-/// The store is missing, in use or too old, or the new store cannot be written. Nothing is changed
+/// The store is missing or in use, or the new store cannot be written. Nothing is changed
 /// in that case.
-pub fn repair(work_dir: &Path, replace: bool) -> Result<RepairReport, StoreError> {
+pub fn repair(work_dir: &Path, replace: bool) -> Result<RepairReport, SalvageError> {
     let RepairedStore { dir, salvage, mut report, membership } = RepairedStore::read(work_dir)?;
     if !report.is_intact() && !membership.is_alone() {
         report.alternative = Some(membership.recovery_advice(work_dir));
@@ -48,9 +47,9 @@ pub(crate) struct RepairedStore {
 }
 
 impl RepairedStore {
-    pub(crate) fn read(work_dir: &Path) -> Result<Self, StoreError> {
+    pub(crate) fn read(work_dir: &Path) -> Result<Self, SalvageError> {
         let dir = store_path(work_dir);
-        let mut salvage = read_store(&dir)?;
+        let mut salvage = Salvage::read(&dir, &layout())?;
         let mut report = RepairReport {
             damage: salvage.damage().to_vec(),
             dir: dir.clone(),

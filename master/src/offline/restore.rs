@@ -9,7 +9,6 @@ use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
 use mezzo_master_authority::{Admitted, AuthorityError, ENROLLMENT_NAMESPACE, ENROLLMENT_OWNER};
-use mezzo_master_core::{OLDEST_RELEASE, TooOld};
 use mezzo_master_secrets::{KeyFileError, MasterKey, check_key};
 use mezzo_master_state::State;
 use mezzo_proto::storage::v1::StateRecord;
@@ -19,8 +18,7 @@ use prost::Message;
 use crate::offline::backup::{Backup, BackupFileError, BackupHeader};
 use crate::offline::ended_maintenance::EndedMaintenance;
 use crate::offline::rewind::Rewind;
-use crate::registry::oldest_format::check_record;
-use crate::registry::store::{FORMAT_KEY, META, STATE, layout, store_path};
+use crate::registry::store::{STATE, layout, store_path};
 
 /// Temporary name of the store, so that a master cannot start from a partial restore.
 const UNFINISHED_STORE: &str = "store.unfinished";
@@ -33,8 +31,6 @@ const BATCH_RECORDS: usize = 1000;
 pub enum RestoreError {
     #[error("the backup cannot be used")]
     Backup(#[source] BackupFileError),
-    #[error("the backup is too old; restore it with Mezzo {OLDEST_RELEASE}")]
-    TooOld(#[source] TooOld),
     #[error("the backup has no cluster id; use another backup")]
     NoClusterId,
     #[error("could not read the backup's users and machines; use another backup, or a newer Mezzo")]
@@ -80,8 +76,6 @@ pub fn restore(
     key_file: Option<&Path>,
 ) -> Result<Restored, RestoreError> {
     let backup = Backup::read(file).map_err(RestoreError::Backup)?;
-    let format = backup.records.get(META).and_then(|meta| meta.get(FORMAT_KEY));
-    check_record(format).map_err(RestoreError::TooOld)?;
 
     let state = framework_state(&backup);
     if let Some(key_file) = key_file {

@@ -5,13 +5,12 @@ use std::path::{Path, PathBuf};
 
 use mezzo_master_core::Registry;
 use mezzo_replicated_log::{Content, FAMILIES, Inspection};
-use mezzo_store::FamilyContents;
+use mezzo_store::{FamilyContents, Salvage, SalvageError};
 use serde::Serialize;
 
 use crate::offline::entry::{EntryLine, commands};
 use crate::offline::peers::StoredMembership;
 use crate::registry::keys;
-use crate::registry::oldest_format::{StoreError, read_store};
 use crate::registry::store::{APPLIED_KEY, MASTERS, META, REGISTRY, layout, store_path};
 
 /// Contents of a stopped master's store.
@@ -64,9 +63,9 @@ impl StoreContents {
     /// Loads all readable records.
     ///
     /// # Errors
-    /// The store in `work_dir` is missing, in use, too old, or from a newer release.
-    pub fn read(work_dir: &Path) -> Result<Self, StoreError> {
-        let mut salvage = read_store(&store_path(work_dir))?;
+    /// The store in `work_dir` is missing, in use, or from a newer release.
+    pub fn read(work_dir: &Path) -> Result<Self, SalvageError> {
+        let mut salvage = Salvage::read(&store_path(work_dir), &layout())?;
         let mut faults = salvage.damage().to_vec();
         let mut take = |family| salvage.family(family).map(std::mem::take).unwrap_or_default();
         let records = layout().families.into_iter().map(|family| (family, take(family)));

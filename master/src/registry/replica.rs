@@ -5,9 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use mezzo_access::{Identity, connect_to_peer};
-use mezzo_master_core::{
-    OLDEST_FORMAT, OLDEST_RELEASE, Refusal, Registry, TooNew, TooOld, check_known, check_supported,
-};
+use mezzo_master_core::{OLDEST_FORMAT, OLDEST_RELEASE, Refusal, Registry, TooNew, check_known};
 use mezzo_proto::storage::v1::command::Command as Kind;
 use mezzo_proto::storage::v1::{
     Command, CommandBatch, Counters, MasterRecord, PutCounters, PutFormat, PutMasters,
@@ -82,12 +80,10 @@ pub(crate) enum ReplicaError {
         #[source]
         source: TooNew,
     },
-    #[error(transparent)]
-    TooOld(TooOld),
     #[error(
         "master {node_id} supports only registry formats up to {format}, but this release needs \
          at least format {OLDEST_FORMAT}; first run Mezzo {OLDEST_RELEASE} on all masters, \
-         without --cluster-format-max"
+         without --cluster-format-max, or stop all masters and upgrade them together"
     )]
     PeerTooOld { node_id: u64, format: u32 },
     #[error("could not append the new leader's address and cluster id to the replicated log")]
@@ -448,13 +444,12 @@ fn log_config(node: &NodeIdentity, campaigns: Campaigns, identity: &Identity) ->
     }
 }
 
-/// Checks that a new leader may write [`OLDEST_FORMAT`] in a cluster that uses `format`.
+/// Checks that a new leader may write [`OLDEST_FORMAT`] in a cluster that uses `format`. Each
+/// format only adds to the earlier formats, so that write is the whole migration.
 ///
 /// A follower cannot check this: the log of an upgraded cluster contains older formats, and only a
 /// leader knows that it has applied the whole log.
 fn check_may_lead(format: u32, masters: &[MasterRecord]) -> Result<(), ReplicaError> {
-    check_supported(format).map_err(ReplicaError::TooOld)?;
-
     // Setting the format would make such a master exit.
     if format < OLDEST_FORMAT
         && let Some(master) = masters.iter().find(|master| master.format < OLDEST_FORMAT)
@@ -583,12 +578,14 @@ mod tests {
         let unset = Registry::default().format();
         let peer = |format| [MasterRecord { node_id: 2, format, ..MasterRecord::default() }];
 
-        let refusal = check_may_lead(old, &peer(OLDEST_FORMAT));
-        assert!(matches!(refusal, Err(ReplicaError::TooOld(_))), "{refusal:?}");
-        let refusal = check_may_lead(unset, &peer(old));
-        assert!(matches!(refusal, Err(ReplicaError::PeerTooOld { node_id: 2, .. })), "{refusal:?}");
-
-        check_may_lead(unset, &peer(OLDEST_FORMAT)).expect("a new cluster should get a leader");
+        for format in [unset, old] {
+            let refusal = check_may_lead(format, &peer(old));
+            assert!(
+                matches!(refusal, Err(ReplicaError::PeerTooOld { node_id: 2, .. })),
+                "{format}"
+            );
+            check_may_lead(format, &peer(OLDEST_FORMAT)).expect("the leader should migrate");
+        }
         check_may_lead(OLDEST_FORMAT, &peer(old)).expect("an old peer should not stop the leader");
     }
 

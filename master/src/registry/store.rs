@@ -5,9 +5,7 @@
 
 use std::path::{Path, PathBuf};
 
-use mezzo_master_core::{
-    FIRST_FORMAT, NEWEST_FORMAT, Registry, TooOld, is_default_weight, is_no_quota,
-};
+use mezzo_master_core::{FIRST_FORMAT, NEWEST_FORMAT, Registry, is_default_weight, is_no_quota};
 use mezzo_proto::storage::v1::command::Command as Kind;
 use mezzo_proto::storage::v1::{
     CommandBatch, Counters, OperationPlacement, Placement, framework_record,
@@ -64,8 +62,6 @@ pub enum RegistryError {
          {supported}; upgrade this master"
     )]
     TooNew { found: u32, supported: u32 },
-    #[error(transparent)]
-    TooOld(TooOld),
     #[error("could not read the store; run `mezzo master repair` to see what can be recovered")]
     Read(#[source] ReadError),
     #[error("could not write to the master's store")]

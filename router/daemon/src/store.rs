@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use mezzo_atomic_file::Draft;
+use mezzo_format::Format;
 use mezzo_router_protocol::{AppId, CertificateSet};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -23,11 +24,12 @@ use crate::routes::AppRoutes;
 
 const FILE_NAME: &str = "routes.json";
 const DRAFT_NAME: &str = "routes.new";
+const FORMAT: Format = Format::new(&[]);
 
 /// Minimum time between two writes, because each write contains all routes.
 const WRITE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The content of the file. The next release must be able to read it.
+/// The content of the file.
 #[derive(Default, Serialize, Deserialize)]
 pub(crate) struct Stored {
     pub(crate) apps: BTreeMap<AppId, AppRoutes>,
@@ -50,12 +52,12 @@ impl Store {
         Self { path: directory.map(|directory| directory.join(FILE_NAME)), ..Self::default() }
     }
 
-    /// Returns `None` if the file is missing or damaged.
+    /// Returns `None` if the file is missing, damaged, or from a newer release.
     pub(crate) fn load(&self) -> Option<Stored> {
         let path = self.path.as_ref()?;
         // The parser's error could quote a key.
         let parse = |bytes: Vec<u8>| {
-            serde_json::from_slice(&bytes).map_err(|_| io::Error::from(ErrorKind::InvalidData))
+            FORMAT.read_if_intact(&bytes)?.ok_or_else(|| io::Error::from(ErrorKind::InvalidData))
         };
         match fs::read(path).and_then(parse) {
             Ok(stored) => Some(stored),
@@ -102,7 +104,7 @@ impl Store {
 
 fn write(path: &Path, content: &Stored) -> io::Result<()> {
     let mut draft = Draft::at(&path.with_file_name(DRAFT_NAME), 0o600)?;
-    draft.write_all(&serde_json::to_vec(content)?)?;
+    draft.write_all(&serde_json::to_vec(&FORMAT.numbered(content))?)?;
     draft.commit(path)
 }
 

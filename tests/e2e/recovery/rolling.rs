@@ -1,4 +1,4 @@
-//! A rolling upgrade of the masters while tasks run, and the refusal of older data and agents.
+//! A rolling upgrade of the masters while tasks run, and the refusal of older agents.
 //!
 //! This build, held at the oldest supported registry format, stands in for the older release. The
 //! suite `upgrade` uses the real previous release.
@@ -6,12 +6,9 @@
 use mezzo_master_core::{NEWEST_FORMAT, OLDEST_FORMAT, OLDEST_RELEASE};
 use mezzo_proto::internal::v1::agent_link_client::AgentLinkClient;
 use mezzo_proto::internal::v1::{AgentToMaster, agent_to_master};
-use mezzo_proto::storage::v1::PutFormat;
 use mezzo_sdk::v1::TaskState;
-use mezzo_store::{Batch, Layout, Store};
 use mezzo_tests_harness::{Cluster, Masters, Options};
 use nix::sys::signal::Signal;
-use prost::Message;
 use serde_json::Value;
 
 use crate::framework::{Probe, task};
@@ -92,24 +89,12 @@ async fn rolling_restart_agrees_on_newest_format_and_keeps_tasks() {
 }
 
 #[test]
-fn master_refuses_registry_format_of_unsupported_release() {
+fn master_cannot_be_held_at_the_format_of_an_unsupported_release() {
     let old_format = OLDEST_FORMAT - 1;
     let mut masters = Masters::prepare(1).expect("the master should be set up");
     let hold = format!("--cluster-format-max={old_format}");
     let error = masters.startup_error(0, &[], &[&hold]).expect("the master should refuse to start");
     assert!(error.contains(&format!("must be at least {OLDEST_FORMAT}")), "{error}");
-
-    masters.start(0, &[]).expect("the master should start");
-    masters.leader().expect("the master should lead");
-    masters.signal_and_wait(0, Signal::SIGTERM).expect("the master should exit");
-    let layout = Layout::new("master", NEWEST_FORMAT, ["registry"]);
-    let store = Store::open(masters.work_dir(0).join("store"), &layout).expect("opens");
-    let record = PutFormat { format: old_format }.encode_to_vec();
-    store.write_and_sync(Batch::new().put("registry", "format", record)).expect("writes");
-    drop(store);
-
-    let error = masters.startup_error(0, &[], &[]).expect("the master should refuse to start");
-    assert!(error.contains(&format!("the registry has format {old_format}")), "{error}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

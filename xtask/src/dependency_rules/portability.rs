@@ -26,6 +26,7 @@ const PORTABLE: &[&str] = &[
     "mezzo-instances",
     "mezzo-journal",
     "mezzo-legacy-json",
+    "mezzo-format",
     "mezzo-free-text",
     "mezzo-limits",
     "mezzo-net",

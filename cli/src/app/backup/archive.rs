@@ -2,11 +2,13 @@
 
 use hyper::Method;
 use mezzo_apps_model::api::PREFIX;
-use mezzo_apps_model::backup::{ForgetBackups, InspectBackups, Operation, RoleStorage, StepTask};
+use mezzo_apps_model::backup::{
+    DEFINITIONS_FORMAT, ForgetBackups, InspectBackups, Operation, RoleStorage, SnapshotDefinitions,
+    StepTask,
+};
 use mezzo_apps_model::{App, PathId};
 use mezzo_backups::{Listing, Repository, Snapshot, SnapshotId};
 use serde::Serialize;
-use serde::de::DeserializeOwned;
 use serde_json::json;
 
 use super::history::History;
@@ -54,12 +56,12 @@ impl<'a> Archive<'a> {
     pub async fn histories(&self, scope: &Scope) -> Result<Vec<History>, Failure> {
         // Each listing also names the other repositories.
         let first = scope.likely_owner();
-        let Listing { snapshots, repositories, unreadable } = self.inspect(&first, None).await?;
+        let Listing { snapshots, repositories, unreadable } = self.listing(&first).await?;
         let mut histories = vec![History::new(first.clone(), snapshots, unreadable)];
 
         let owners = repositories.iter().filter_map(|name| name.owner()?.parse::<PathId>().ok());
         for owner in owners.filter(|owner| *owner != first && scope.may_use(owner)) {
-            let listing: Listing = self.inspect(&owner, None).await?;
+            let listing = self.listing(&owner).await?;
             histories.push(History::new(owner, listing.snapshots, listing.unreadable));
         }
         Ok(histories)
@@ -71,8 +73,9 @@ impl<'a> Archive<'a> {
         owner: &PathId,
         snapshot: &Snapshot,
     ) -> Result<Vec<App>, Failure> {
-        let apps: Option<Vec<App>> = self.inspect(owner, Some(snapshot.id.clone())).await?;
-        Ok(apps.unwrap_or_default())
+        let json = self.output(owner, Some(snapshot.id.clone())).await?;
+        let file = DEFINITIONS_FORMAT.read::<SnapshotDefinitions<App>>(&json);
+        Ok(file.map_err(|error| unreadable(owner, &error))?.apps)
     }
 
     /// Deletes snapshots, and frees their space.
@@ -93,19 +96,22 @@ impl<'a> Archive<'a> {
         format!("{storage}, the storage of the role {role}, has no snapshot of {}", scope.id)
     }
 
-    async fn inspect<T: DeserializeOwned>(
+    async fn listing(&self, owner: &PathId) -> Result<Listing, Failure> {
+        let json = self.output(owner, None).await?;
+        serde_json::from_slice(&json).map_err(|error| unreadable(owner, &error))
+    }
+
+    /// Returns the output of the task that inspects a repository.
+    async fn output(
         &self,
         owner: &PathId,
         definitions_of: Option<SnapshotId>,
-    ) -> Result<T, Failure> {
+    ) -> Result<Vec<u8>, Failure> {
         let repository = Repository::of(owner.as_str());
         let request = InspectBackups { role: self.role().to_owned(), repository, definitions_of };
         let task = self.access("inspect", request).await?;
         let task = task.ok_or_else(|| Failure::new("the app scheduler has named no task"))?;
-
-        serde_json::from_slice(&output_of(self.client, &task).await?).map_err(|error| {
-            Failure::from_error(format!("could not read the backups of {owner}"), &error)
-        })
+        output_of(self.client, &task).await
     }
 
     /// Carries out an operation on the storage, and returns its task.
@@ -122,6 +128,10 @@ impl<'a> Archive<'a> {
         operations::check(&ended)?;
         Ok(ended.pop().and_then(|operation| operation.task))
     }
+}
+
+fn unreadable(owner: &PathId, error: &dyn std::error::Error) -> Failure {
+    Failure::from_error(format!("could not read the backups of {owner}"), error)
 }
 
 async fn output_of(client: &Client, step: &StepTask) -> Result<Vec<u8>, Failure> {

@@ -19,6 +19,7 @@ use std::path::{Path, PathBuf};
 use mezzo_access::{Fingerprint, create_and_check, create_owner_writable};
 use mezzo_atomic_file::Draft;
 use mezzo_enrollment::{Directory, Holder};
+use mezzo_format::Format;
 use nix::unistd::User;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -34,7 +35,9 @@ use crate::daemon::masters_backup::SETTINGS_FILE;
 use crate::output::failure::{Failure, warn};
 
 const RECORD: &str = "cluster.json";
+const RECORD_FORMAT: Format = Format::new(&[name_missing_router]);
 const INHERITED: &str = "foreground.json";
+const INHERITED_FORMAT: Format = Format::new(&[]);
 
 /// The proof that a machine is completely configured.
 #[derive(Debug, Serialize, Deserialize)]
@@ -66,17 +69,14 @@ impl Record {
     }
 }
 
-#[derive(Debug, thiserror::Error)]
-#[error("could not use {}: a release before 0.2 has set up this machine", path.display())]
-struct OutdatedRecord {
-    path: PathBuf,
-}
-
-/// Returns whether a release before 0.2 has set up the machine. Its record names no router, or
-/// names the app scheduler's router if 0.2 has saved the record again.
-fn is_outdated(record: &Value) -> bool {
-    let node = &record["node"];
-    node.is_object() && (node["router"].is_null() || node["router"] == "embedded")
+/// A machine from before `mezzo router` has no separate router. The settings of its app scheduler
+/// stay, so that scheduler keeps serving the routes.
+fn name_missing_router(record: &mut Value) {
+    if let Some(Value::Object(node)) = record.get_mut("node")
+        && node.get("router").is_none_or(|router| router == "embedded")
+    {
+        node.insert("router".to_owned(), "off".into());
+    }
 }
 
 /// A point of a reset after which the daemons cannot start again.
@@ -140,25 +140,16 @@ impl ConfigDir {
     }
 
     pub(super) fn record(&self) -> Result<Option<Record>, Failure> {
-        let json: Option<Value> = self.read_json(RECORD)?;
-        if json.as_ref().is_some_and(is_outdated) {
-            let error = OutdatedRecord { path: self.path.join(RECORD) };
-            return Err(Failure::of(&error).hint(
-                "install Mezzo 0.2; then run its `mezzo cluster add-router` on a master, or reset \
-                 an agent and join it again",
-            ));
-        }
-
-        self.read_json(RECORD)
+        self.read_json(RECORD, &RECORD_FORMAT)
     }
 
     pub(super) fn inherited(&self) -> Result<Option<Inherited>, Failure> {
-        self.read_json(INHERITED)
+        self.read_json(INHERITED, &INHERITED_FORMAT)
     }
 
     /// Records that this process runs the daemons.
     pub(super) fn use_foreground(&self) -> Result<(), Failure> {
-        let json = serde_json::to_string(&Inherited::from_process());
+        let json = serde_json::to_string(&INHERITED_FORMAT.numbered(Inherited::from_process()));
         let json = json.map_err(|error| Failure::of(&error))?;
         // The variables may contain passwords.
         self.write_with_mode(&self.path.join(INHERITED), &json, 0o600)?;
@@ -221,7 +212,8 @@ impl ConfigDir {
     }
 
     pub(super) fn save(&self, record: &Record) -> Result<(), Failure> {
-        self.write(&self.path.join(RECORD), &format!("{}\n", serde_json::json!(record)))
+        let json = serde_json::json!(RECORD_FORMAT.numbered(record));
+        self.write(&self.path.join(RECORD), &format!("{json}\n"))
     }
 
     pub(super) fn identity(&self, holder: Holder) -> Directory {
@@ -276,6 +268,13 @@ impl ConfigDir {
         Ok(pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect())
     }
 
+    /// Returns whether the app scheduler has settings that leave its own router on.
+    pub(super) fn scheduler_serves_routes(&self) -> bool {
+        self.settings(Daemon::Apps).is_ok_and(|settings| {
+            !settings.iter().any(|(name, value)| name.ends_with("_NO_ROUTER") && value == "true")
+        })
+    }
+
     pub(super) fn save_settings(&self, daemon: Daemon, settings: &Settings) -> Result<(), Failure> {
         let name = daemon.name();
         let mut text = format!(
@@ -289,9 +288,13 @@ impl ConfigDir {
         self.path.join(daemon.name()).with_extension("env")
     }
 
-    fn read_json<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>, Failure> {
+    fn read_json<T: DeserializeOwned>(
+        &self,
+        name: &str,
+        format: &Format,
+    ) -> Result<Option<T>, Failure> {
         let path = self.path.join(name);
-        match fs::read(&path).and_then(|json| Ok(serde_json::from_slice(&json)?)) {
+        match fs::read(&path).and_then(|json| Ok(format.read(&json)?)) {
             Ok(value) => Ok(Some(value)),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             Err(error) => Err(file_failure("read", &path, &error)),
@@ -346,19 +349,59 @@ pub(super) fn file_failure(verb: &str, path: &Path, error: &io::Error) -> Failur
 mod tests {
     use super::*;
 
+    /// The file that each release has written, and whether that machine has a separate router.
+    const SAMPLES: [(&str, bool); 3] = [
+        (include_str!("../../../../tests/conformance/releases/8ec0f0e6.cluster.json"), false),
+        (include_str!("../../../../tests/conformance/releases/72862044.cluster.json"), true),
+        (include_str!("../../../../tests/conformance/releases/e08002e06.cluster.json"), true),
+    ];
+
     #[test]
-    fn refuses_and_keeps_a_record_from_before_0_2() {
+    fn scheduler_without_a_separate_router_keeps_its_own() {
+        let directory = tempfile::tempdir().unwrap();
+        let config = ConfigDir::open(directory.path()).unwrap();
+        config.write(&directory.path().join(RECORD), SAMPLES[0].0).unwrap();
+        let node = config.record().unwrap().unwrap().node;
+        let serves_after_join = || {
+            config
+                .save_settings(Daemon::Apps, &Daemon::Apps.settings(&config, &node, &[]))
+                .unwrap();
+            config.scheduler_serves_routes()
+        };
+
+        assert!(!serves_after_join());
+        config.save_settings(Daemon::Apps, &Settings::new()).unwrap();
+        assert!(serves_after_join());
+    }
+
+    #[test]
+    fn reads_the_record_of_each_release() {
         let directory = tempfile::tempdir().unwrap();
         let config = ConfigDir::open(directory.path()).unwrap();
         let path = directory.path().join(RECORD);
+        let stored = || serde_json::from_slice::<Value>(&fs::read(&path).unwrap()).unwrap();
 
-        for node in [r#"{"is_master":false}"#, r#"{"is_master":true,"router":"embedded"}"#] {
-            let text = format!(r#"{{"node":{node}}}"#);
-            config.write(&path, &text).unwrap();
+        for (text, has_router) in SAMPLES {
+            config.write(&path, text).unwrap();
+            let mut expected = stored();
+            expected["format"] = RECORD_FORMAT.newest().into();
+            if !has_router {
+                expected["node"]["router"] = "off".into();
+            }
 
-            let failure = format!("{:?}", config.record().unwrap_err());
-            assert!(failure.contains("before 0.2") && failure.contains("install"), "{failure}");
-            assert_eq!(fs::read_to_string(&path).unwrap(), text);
+            config.save(&config.record().unwrap().unwrap()).unwrap();
+            assert_eq!(stored(), expected);
         }
+    }
+
+    #[test]
+    fn refuses_the_record_of_a_newer_release() {
+        let directory = tempfile::tempdir().unwrap();
+        let config = ConfigDir::open(directory.path()).unwrap();
+        config.write(&directory.path().join(RECORD), r#"{"format": 1000}"#).unwrap();
+
+        let failure = format!("{:?}", config.record().unwrap_err());
+
+        assert!(failure.contains("cluster.json") && failure.contains("format 1000"), "{failure}");
     }
 }

@@ -80,7 +80,9 @@ impl Daemon {
                 // The apps in the group /ROLE then run in the role of the developers who manage
                 // that group.
                 own.push(("new_group_enforce_role", "top".to_owned()));
-                own.push(("no_router", true.to_string()));
+                if node.is_router() || !config.scheduler_serves_routes() {
+                    own.push(("no_router", true.to_string()));
+                }
             }
             Self::Router => {
                 own = vec![("name", node.hostname.clone())];

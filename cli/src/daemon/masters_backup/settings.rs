@@ -9,6 +9,7 @@ use mezzo_access::{create_and_check, create_owner_writable};
 use mezzo_apps_model::Seconds;
 use mezzo_atomic_file::Draft;
 use mezzo_backups::{Keep, Storage};
+use mezzo_format::Format;
 use serde::{Deserialize, Serialize};
 
 use crate::daemon::certs::replaceable_message;
@@ -16,6 +17,7 @@ use crate::output::failure::{Failure, warn};
 
 /// Name of the file in the machine's configuration directory. `mezzo-backup.service` names it too.
 pub(crate) const SETTINGS_FILE: &str = "masters-backup.json";
+const FORMAT: Format = Format::new(&[]);
 
 /// Lacks `Debug`, because it has secrets.
 #[derive(Serialize, Deserialize)]
@@ -34,7 +36,7 @@ impl Settings {
     /// Returns `None` if the machine has no storage.
     pub(super) fn read(config_dir: &Path) -> Result<Option<Settings>, Failure> {
         let path = config_dir.join(SETTINGS_FILE);
-        match fs::read(&path).and_then(|json| Ok(serde_json::from_slice(&json)?)) {
+        match fs::read(&path).and_then(|json| Ok(FORMAT.read(&json)?)) {
             Ok(settings) => Ok(Some(settings)),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             Err(error) => Err(file_failure("read", &path, &error)),
@@ -47,7 +49,7 @@ impl Settings {
         let path = config_dir.join(SETTINGS_FILE);
         let replace = || {
             let mut draft = Draft::beside(&path)?;
-            draft.write_all(&serde_json::to_vec_pretty(self)?)?;
+            draft.write_all(&serde_json::to_vec_pretty(&FORMAT.numbered(self))?)?;
             draft.set_permissions(Permissions::from_mode(0o600))?;
             draft.commit(&path)
         };

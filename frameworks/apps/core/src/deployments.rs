@@ -95,10 +95,6 @@ impl Deployments {
         let mut deployments =
             Deployments { counts: Budget::shared(max, max), ..Deployments::default() };
 
-        // Mezzo 0.2 stores the current steps.
-        for (id, _) in snapshot.read::<(DeploymentId, usize)>(Table::Steps) {
-            cx.store.delete(Table::Steps, id);
-        }
         for record in snapshot.read::<PlanRecord>(Table::Plans) {
             deployments.insert(Arc::new(record.restore(versions)), cx);
         }

@@ -227,6 +227,8 @@ pub enum Misfit {
 /// The reason why the stored records cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum RestoreError {
+    #[error(transparent)]
+    Newer(#[from] mezzo_format::NewerFormat),
     #[error("could not read the record '{key}'; a newer version of Mezzo may have written it")]
     Unreadable { key: String, source: serde_json::Error },
     #[error(

@@ -64,6 +64,7 @@ mod instance;
 mod io;
 mod kept_volumes;
 mod last_restore;
+mod migrations;
 mod missing_agents;
 mod offer;
 mod operations;

@@ -90,7 +90,7 @@ impl Scheduler {
         records: impl IntoIterator<Item = (String, Vec<u8>)>,
         from_backup: bool,
     ) -> Result<Scheduler, RestoreError> {
-        let (store, mut snapshot) = Store::open(&config, records);
+        let (store, mut snapshot) = Store::open(&config, records)?;
         let mut engine =
             Engine::new(snapshot.read(Table::Framework).pop(), config.principal.clone());
         engine.demands.set_permanent_roles([config.default_role.clone()].into());

@@ -15,6 +15,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use sha2::{Digest, Sha256};
 
+use crate::migrations::{FORMAT, FORMAT_KEY};
 use crate::{Batch, Config, InstanceId, RestoreError, tenant};
 
 /// Prefix of the write-ahead log. An empty value stands for a deletion.
@@ -26,8 +27,7 @@ const ENTRY_BYTES: usize = 256;
 /// Estimated size of the principal and namespace, which the masters put before each key.
 const KEY_PREFIX_BYTES: usize = 64;
 
-/// A kind of record. Values are JSON; give new fields a default, so that older records stay
-/// readable.
+/// A kind of record. Values are JSON. Each change of their form needs a new [`FORMAT`].
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum Table {
     Framework,
@@ -39,7 +39,6 @@ pub(crate) enum Table {
     Haproxy,
     Labels,
     Plans,
-    Steps,
     Workloads,
     Instances,
     VolumeDeletions,
@@ -73,7 +72,6 @@ impl Table {
             Table::Haproxy => "haproxy",
             Table::Labels => "labels",
             Table::Plans => "plan",
-            Table::Steps => "step",
             Table::Workloads => "workload",
             Table::Instances => "instance",
             Table::VolumeDeletions => "release",
@@ -174,11 +172,12 @@ pub(crate) struct Store {
 }
 
 impl Store {
-    /// Reads the records, and completes or discards an interrupted round.
+    /// Reads the records, completes or discards an interrupted round, and migrates the result. The
+    /// migration is a part of the first round.
     pub fn open(
         config: &Config,
         records: impl IntoIterator<Item = (String, Vec<u8>)>,
-    ) -> (Store, Snapshot) {
+    ) -> Result<(Store, Snapshot), RestoreError> {
         let mut store = Store {
             batch_bytes_max: config.batch_bytes_max,
             sizes: BTreeMap::new(),
@@ -211,7 +210,12 @@ impl Store {
             store.shares.take(&store.tenant_of(name), stored_bytes(&key, part.len()));
             store.sizes.insert(key, part.len());
         }
-        (store, Snapshot { records: values, unreadable: Vec::new() })
+
+        for (key, value) in FORMAT.load(FORMAT_KEY, &mut values)? {
+            store.replace(&key, &value.unwrap_or_default());
+        }
+        values.remove(FORMAT_KEY);
+        Ok((store, Snapshot { records: values, unreadable: Vec::new() }))
     }
 
     /// Returns the size of all records except the journal, as the masters count it.

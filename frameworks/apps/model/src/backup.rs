@@ -7,7 +7,9 @@ use std::fmt;
 
 pub use mezzo_backups::RoleStorage;
 use mezzo_backups::{Repository, Snapshot, SnapshotId};
+use mezzo_format::Format;
 use serde::{Deserialize, Serialize};
+use serde_json::json;
 
 use crate::api::{Volume, VolumeState};
 use crate::{BackupMode, BackupPolicy, PathId, Seconds, Timestamp};
@@ -341,3 +343,14 @@ pub struct ForgetBackups {
     pub repository: Repository,
     pub ids: Vec<SnapshotId>,
 }
+
+/// The file of a snapshot with the definitions of its apps. Buckets outlive every cluster.
+#[derive(Serialize, Deserialize)]
+pub struct SnapshotDefinitions<App> {
+    pub apps: Vec<App>,
+}
+
+/// Format 1 is a plain list, or `null`.
+pub const DEFINITIONS_FORMAT: Format = Format::new(&[|file| {
+    *file = json!({"apps": file.as_array().cloned().unwrap_or_default()});
+}]);

@@ -287,6 +287,8 @@ impl PackageError {
 /// A stored record that cannot be read.
 #[derive(Debug, thiserror::Error)]
 pub enum RestoreError {
+    #[error(transparent)]
+    Newer(#[from] mezzo_format::NewerFormat),
     #[error("could not read the record '{key}'; a newer version may have written it")]
     Format { key: String, source: serde_json::Error },
     #[error("the leading master lacks the key that encrypted the record '{key}'")]

@@ -33,6 +33,7 @@ mod ids;
 mod io;
 mod launch;
 mod ledger;
+mod migrations;
 mod node;
 mod package;
 mod plan;

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use mezzo_format::Records;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -12,7 +13,7 @@ use crate::api::{ServiceState, ServiceStatus};
 use crate::unmanaged::UNKNOWN_ROLE;
 use crate::{Error, Package, RestoreError, Service};
 
-pub(crate) const FRAMEWORK_KEY: &str = "framework";
+pub(crate) const FRAMEWORK_KEY: &str = "framework/ids";
 
 /// Exists if the masters were ever restored from a backup. Its value is not read.
 pub(crate) const RESTORED_KEY: &str = "restored";
@@ -25,8 +26,6 @@ const PACKAGE_PREFIX: &str = "package/";
 /// Marks a service that was unreadable at a restore, and that must be held once it is readable. Its
 /// value is not read.
 pub(crate) const HOLD_PREFIX: &str = "hold/";
-
-pub(crate) type Records = BTreeMap<String, Vec<u8>>;
 
 /// Keys with their new values. `None` deletes a key.
 pub(crate) type Batch = Vec<(String, Option<Vec<u8>>)>;
@@ -95,7 +94,9 @@ impl Unreadable {
     /// Returns the answer to a command for this service.
     pub fn refusal(&self, name: &str) -> Error {
         match self.error {
-            RestoreError::Format { .. } => Error::Unreadable(name.to_owned()),
+            RestoreError::Format { .. } | RestoreError::Newer(_) => {
+                Error::Unreadable(name.to_owned())
+            }
             RestoreError::Undecryptable { .. } => Error::Undecryptable(name.to_owned()),
         }
     }

@@ -13,6 +13,7 @@ use crate::api::{Endpoints, ServiceStatus};
 use crate::context::{Context, Engine};
 use crate::ids::{OperationId, OwnerId, TaskName};
 use crate::ledger::Ledger;
+use crate::migrations::{FORMAT, FORMAT_KEY};
 use crate::records::{
     Batch, FRAMEWORK_KEY, HOLD_PREFIX, RESTORED_KEY, SERVICE_PREFIX, ServiceRecords, Unreadable,
     encode, read, read_service,
@@ -41,12 +42,15 @@ pub struct Scheduler {
 
 impl Scheduler {
     /// Continues from the stored records, which are empty at the first start. Fails only for the
-    /// framework's id.
+    /// framework's id, and for records of a newer release.
     pub fn restore(
         config: Config,
         now: Now,
         records: &BTreeMap<String, Vec<u8>>,
     ) -> Result<Scheduler, RestoreError> {
+        let records = &mut records.clone();
+        let migration = FORMAT.load(FORMAT_KEY, records)?;
+
         let engine = Engine::new(read(records, FRAMEWORK_KEY)?, config.principal.clone());
         let journal = Journal::restore("services", records);
         let mut cx = Context {
@@ -66,6 +70,10 @@ impl Scheduler {
             effects: [].into(),
             wake_at_ns: u64::MAX.into(),
         };
+
+        if !migration.is_empty() {
+            cx.effects.push_back(Effect::Persist(migration));
+        }
 
         let mut stored = BTreeMap::new();
         for name in records.keys().filter_map(|key| key.strip_prefix(SERVICE_PREFIX)) {

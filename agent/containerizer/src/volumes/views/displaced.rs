@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+use mezzo_format::Format;
 use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
 use serde::{Deserialize, Serialize};
 
@@ -21,6 +22,7 @@ pub(super) const DISPLACED_MAX: usize = 1024;
 
 const DISPLACED: &str = "displaced";
 const RECORD: &str = "record.json";
+const FORMAT: Format = Format::new(&[]);
 const FILES: &str = "files";
 
 /// The conditions for deleting an entry. An entry without a readable record counts as changed.
@@ -67,7 +69,7 @@ impl Displaced<'_> {
             ownership.apply(&files.join(directory))?;
         }
         let record = Record { path: path.to_owned(), delivered, writers: self.writers.clone() };
-        fs::write(entry.join(RECORD), serde_json::to_vec(&record)?)?;
+        fs::write(entry.join(RECORD), serde_json::to_vec(&FORMAT.numbered(record))?)?;
 
         let target = files.join(path);
         let top = self.staging.path("");
@@ -100,7 +102,7 @@ impl Displaced<'_> {
             return fs::remove_dir_all(entry);
         };
         let bytes = fs::read(entry.join(RECORD)).unwrap_or_default();
-        let Ok(record) = serde_json::from_slice::<Record>(&bytes) else { return self.keep(entry) };
+        let Ok(record) = FORMAT.read::<Record>(&bytes) else { return self.keep(entry) };
 
         match files.find(&record.path)? {
             Lookup::Missing => fs::remove_dir_all(entry),

@@ -13,6 +13,7 @@ use std::path::Path;
 
 use mezzo_agent_images::DirectoryCopy;
 use mezzo_atomic_file::Draft;
+use mezzo_format::Format;
 use nix::errno::Errno;
 use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
 use nix::unistd::syncfs;
@@ -26,6 +27,7 @@ use super::staging::{FileKind, Staging};
 use crate::sandbox::FileOwner;
 
 const USERS: &str = "users.json";
+const USERS_FORMAT: Format = Format::new(&[]);
 /// The hashes of the paths below `_data` that the images have had so far.
 const PATHS: &str = "image-paths";
 /// The directory of the copy in progress. It has the entries below, and the next [`PATHS`].
@@ -88,8 +90,8 @@ impl<'a> Filling<'a> {
         root: FileOwner,
         may_begin: bool,
     ) -> Result<Option<Self>, ViewError> {
-        let stored = read(&staging.path(USERS))?;
-        let users = stored.and_then(|bytes| serde_json::from_slice(&bytes).ok());
+        let stored = read(&staging.path(USERS))?.unwrap_or_default();
+        let users = USERS_FORMAT.read_if_intact(&stored).map_err(io::Error::from)?;
         let is_new = users.is_none();
         if is_new && !(may_begin && data.is_empty_directory()?) {
             return Ok(None);
@@ -262,7 +264,7 @@ impl<'a> Filling<'a> {
     fn store(&self) -> io::Result<()> {
         let path = self.staging.path(USERS);
         let mut draft = Draft::at(&path.with_extension("draft"), 0o600)?;
-        draft.write_all(&serde_json::to_vec(&self.users)?)?;
+        draft.write_all(&serde_json::to_vec(&USERS_FORMAT.numbered(&self.users))?)?;
         draft.commit(&path)
     }
 }

@@ -6,6 +6,7 @@ use std::io::{self, Read, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 
 use mezzo_atomic_file::Draft;
+use mezzo_format::Format;
 use nix::fcntl::OFlag;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -14,6 +15,7 @@ use super::inode::{Inode, Lookup};
 use super::staging::Staging;
 
 const MANIFEST: &str = "delivered.json";
+const FORMAT: Format = Format::new(&[]);
 /// Endings of the logs that SQLite keeps beside a database. A commit may change only the log, and a
 /// log corrupts any other database of the same name.
 pub(super) const LOG_SUFFIXES: [&str; 2] = ["-wal", "-journal"];
@@ -85,14 +87,14 @@ impl Manifest {
     pub(super) fn load(staging: &Staging) -> io::Result<Option<Self>> {
         match fs::read(staging.path(MANIFEST)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            bytes => Ok(serde_json::from_slice(&bytes?).ok()),
+            bytes => Ok(FORMAT.read_if_intact(&bytes?)?),
         }
     }
 
     pub(super) fn store(&self, staging: &Staging) -> io::Result<()> {
         let path = staging.path(MANIFEST);
         let mut draft = Draft::at(&path.with_extension("draft"), 0o600)?;
-        draft.write_all(&serde_json::to_vec(self)?)?;
+        draft.write_all(&serde_json::to_vec(&FORMAT.numbered(self))?)?;
         draft.commit(&path)
     }
 

@@ -1,6 +1,6 @@
 //! The definitions that a snapshot keeps, so that a restore can create its apps.
 
-use mezzo_apps_model::backup::DataSet;
+use mezzo_apps_model::backup::{DEFINITIONS_FORMAT, DataSet, SnapshotDefinitions};
 use mezzo_apps_model::{App, PathId};
 use mezzo_backups::Step;
 
@@ -24,8 +24,8 @@ impl<'a> SavedDefinitions<'a> {
         // The set's own apps come first, because another version may be unable to read their data.
         apps.sort_by_key(|app| !set.apps.contains(&app.id));
 
-        // The list begins with a bracket, and a comma or a bracket follows each app.
-        let mut free_bytes = Step::DEFINITIONS_BYTES_MAX - 1;
+        // A comma follows each app.
+        let mut free_bytes = Step::DEFINITIONS_BYTES_MAX - file_of(Vec::new()).len();
         let mut saved = Vec::new();
         let mut omitted = Vec::new();
         for app in apps {
@@ -41,9 +41,9 @@ impl<'a> SavedDefinitions<'a> {
         SavedDefinitions { saved, omitted }
     }
 
-    /// Returns the list of the saved apps.
+    /// Returns the file with the saved apps.
     pub fn to_json(&self) -> String {
-        String::from_utf8_lossy(&encode(&self.saved)).into_owned()
+        String::from_utf8_lossy(&file_of(self.saved.clone())).into_owned()
     }
 
     /// Names the apps that a restore could not create.
@@ -59,4 +59,8 @@ impl<'a> SavedDefinitions<'a> {
             Step::DEFINITIONS_BYTES_MAX >> 10
         ))
     }
+}
+
+fn file_of(apps: Vec<&App>) -> Vec<u8> {
+    encode(&DEFINITIONS_FORMAT.numbered(SnapshotDefinitions { apps }))
 }

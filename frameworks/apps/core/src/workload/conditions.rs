@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use mezzo_apps_model::{PathId, Timestamp};
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Serialize};
 
 /// Releases of other apps, by their `lastConfigChangeAt`. `None` stands for the end of a removed
 /// app.
@@ -22,16 +22,6 @@ pub(crate) struct Conditions {
     pub needs_run: bool,
     /// The reason why the release has failed, if it stays.
     pub failure: Option<String>,
-}
-
-/// The stored forms. Mezzo 0.2 cannot read the current form, so it holds an app with conditions
-/// instead of ignoring them.
-#[derive(Deserialize)]
-enum Stored {
-    Canaries,
-    Paused(String),
-    #[serde(untagged)]
-    Current(Conditions),
 }
 
 impl Conditions {
@@ -55,15 +45,5 @@ impl Conditions {
         self.needs_promotion &= !self.after.is_empty();
         self.after.clear();
         self.failure = None;
-    }
-
-    pub(super) fn read<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let none = Conditions::default();
-        Ok(match Option::deserialize(deserializer)? {
-            None => none,
-            Some(Stored::Canaries) => Conditions { needs_promotion: true, ..none },
-            Some(Stored::Paused(reason)) => Conditions { failure: Some(reason), ..none },
-            Some(Stored::Current(conditions)) => conditions,
-        })
     }
 }

@@ -45,8 +45,7 @@ pub(crate) struct Releases {
 pub(super) struct ReleasesRecord {
     #[serde(rename = "target")]
     newest: Timestamp,
-    #[serde(rename = "hold", default, deserialize_with = "Conditions::read")]
-    #[serde(skip_serializing_if = "Conditions::is_empty")]
+    #[serde(rename = "hold", default, skip_serializing_if = "Conditions::is_empty")]
     conditions: Conditions,
     restores: Option<Timestamp>,
     #[serde(default)]

@@ -1,7 +1,9 @@
 //! Storages, backups and their schedules.
 
 use mezzo_apps_core::{Change, Command, Error, OperationRequest, Source};
-use mezzo_apps_model::backup::{ForgetBackups, Phase, StartBackup};
+use mezzo_apps_model::backup::{
+    DEFINITIONS_FORMAT, ForgetBackups, Phase, SnapshotDefinitions, StartBackup,
+};
 use mezzo_apps_model::{App, BackupMode};
 use mezzo_backups::{Action, ErrorKind, Kind, Step};
 use mezzo_proto::v1::TaskState;
@@ -162,11 +164,23 @@ fn saved_apps(world: &mut World) -> (Vec<String>, Option<String>) {
     let backup = start(world, back_up());
     let variables = run_until_step(world, Commit).env;
     let json = Step::join_definitions(|name| variables.get(name).cloned());
-    let apps: Vec<App> = serde_json::from_str(&json).unwrap();
+    let SnapshotDefinitions::<App> { apps } = DEFINITIONS_FORMAT.read(json.as_bytes()).unwrap();
 
     finish(world, &backup);
     let ids = apps.iter().map(|app| app.id.to_string()).collect();
     (ids, backups(world).last_backup.unwrap().warning)
+}
+
+#[test]
+fn definitions_without_a_format_stay_readable() {
+    let read = |json: &str| DEFINITIONS_FORMAT.read::<SnapshotDefinitions<App>>(json.as_bytes());
+    let stored = include_str!("records/19.tsv").lines().filter(|line| line.starts_with("version:"));
+    let records = stored.map(|line| line.split_once('\t').unwrap().1);
+    let records = records.map(|json| serde_json::from_str::<serde_json::Value>(json).unwrap());
+    let apps = Vec::from_iter(records.map(|record| record[2].to_string()));
+
+    assert_eq!(read(&format!("[{}]", apps.join(","))).unwrap().apps.len(), apps.len());
+    assert!(read("null").unwrap().apps.is_empty() && !apps.is_empty());
 }
 
 #[test]

@@ -6,10 +6,11 @@
 
 use std::collections::BTreeSet;
 
-use mezzo_apps_core::{Change, Command, OperationRequest};
+use mezzo_apps_core::{Change, Command, Config, Effect, OperationRequest, Scheduler};
 use mezzo_apps_model::api::{DeploymentState, RunCommand};
 use mezzo_apps_model::backup::{ForgetBackups, InspectBackups, StartMove};
 use mezzo_backups::ErrorKind;
+use mezzo_types::Now;
 use serde_json::{Value, json};
 
 use crate::cluster::{ClusterExt, ROLE};
@@ -398,6 +399,54 @@ fn scheduler_continues_from_each_sample() {
         }));
         assert!(status("/job").next_run_at.is_some());
     }
+}
+
+#[test]
+fn each_sample_is_migrated_once_whichever_write_a_crash_interrupts() {
+    let config = Config { batch_bytes_max: 2000, ..Config::default() };
+    let load = |records: &mut Records, batches_max: usize| {
+        let now = Now { mono_ns: 1, unix_ns: 1 };
+        let mut scheduler = Scheduler::restore(config.clone(), now, [1, 2], records.clone(), false);
+        let scheduler = scheduler.as_mut().unwrap();
+        assert!(scheduler.unreadable_records().is_empty());
+
+        let effects = std::iter::from_fn(|| scheduler.poll_effect());
+        let batches = effects.filter_map(|effect| match effect {
+            Effect::Persist(batch) => Some(batch),
+            _ => None,
+        });
+        let batches = Vec::from_iter(batches.take(batches_max));
+        for (key, value) in batches.iter().flatten().cloned() {
+            match value {
+                Some(value) => records.insert(key, value),
+                None => records.remove(&key),
+            };
+        }
+        batches
+    };
+
+    for sample in [SAMPLES[0], SAMPLES[5], SAMPLES[18]] {
+        for batches in 0..=load(&mut parse(sample), usize::MAX).len() {
+            let mut records = parse(sample);
+            load(&mut records, batches);
+            load(&mut records, usize::MAX);
+
+            assert_eq!(records["framework:format"], b"2");
+            assert!(!records.keys().any(|key| key.starts_with("step")), "{batches}");
+            let rewritten = load(&mut records, usize::MAX).concat();
+            assert!(rewritten.iter().all(|(key, _)| !key.contains("format")), "{batches}");
+        }
+    }
+}
+
+#[test]
+fn records_of_a_newer_release_are_refused() {
+    let records = [("framework:format".to_owned(), b"1000".to_vec())];
+    let now = Now { mono_ns: 1, unix_ns: 1 };
+
+    let refusal = Scheduler::restore(Config::default(), now, [1, 2], records, false).err().unwrap();
+
+    assert!(refusal.to_string().contains("format 1000"), "{refusal}");
 }
 
 #[test]

@@ -187,5 +187,5 @@ fn undecryptable_service_is_left_alone_until_it_is_given_up() {
 
     world.scheduler.forget_undecryptable("db");
     world.tick();
-    assert_eq!(world.keys(), ["framework"]);
+    assert_eq!(world.keys(), ["framework", "framework/ids"]);
 }

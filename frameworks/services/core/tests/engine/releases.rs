@@ -25,7 +25,7 @@ fn crashed_node_keeps_its_package_and_parameters_during_a_bad_update() {
     world.command(Command::Rollback).unwrap();
     world.finish();
     assert_eq!(world.versions(), [1; 5]);
-    assert_eq!(world.keys(), ["framework", "package/db", "service/db"]);
+    assert_eq!(world.keys(), ["framework", "framework/ids", "package/db", "service/db"]);
 }
 
 #[test]

@@ -10,7 +10,11 @@
 //!
 //! | format | what came with it |
 //! |---|---|
-//! | 6 | everything that Mezzo 0.2 stores |
+//! | 2 | the format itself, and the releases of masters |
+//! | 3 | the state of frameworks, graceful drains |
+//! | 4 | resizes, nested and preemptible quotas |
+//! | 5 | the contacts of agents, the cluster network, secrets |
+//! | 6 | the keys and tokens of routers |
 //! | 7 | `AgentRecord.unconfirmed_since_unix_ns`, `TaskAddressRecord.segments` |
 //! | 7 | `ClusterName.needs_udp`, `ClusterName.segment_names` |
 //!
@@ -28,7 +32,8 @@ use crate::registry::Registry;
 /// The newest format that this release understands.
 pub const NEWEST_FORMAT: u32 = 7;
 
-/// The oldest release whose data, masters and agents this release supports.
+/// The oldest release whose masters and agents can run beside this release. The data of all earlier
+/// releases opens too.
 pub const OLDEST_RELEASE: &str = "0.2";
 
 /// The newest format of [`OLDEST_RELEASE`]. A leader commits this format before it serves requests.
@@ -67,7 +72,7 @@ pub fn check_known(batch: &CommandBatch, supported: u32) -> Result<(), TooNew> {
     Ok(())
 }
 
-/// The registry has a format that only releases before [`OLDEST_RELEASE`] need.
+/// A running cluster has a format that only releases before [`OLDEST_RELEASE`] keep.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
     "the registry has format {found}, but this release needs at least format {OLDEST_FORMAT}; \
@@ -77,7 +82,7 @@ pub struct TooOld {
     pub found: u32,
 }
 
-/// Checks that this release can take over a registry of the given format.
+/// Checks that a master of this release can join a running cluster of the given format.
 ///
 /// [`FIRST_FORMAT`] passes, because every log begins without a format. A cluster of 0.2 even stays
 /// without a format until each of its initial masters has connected once.
