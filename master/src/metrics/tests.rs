@@ -254,7 +254,9 @@ fn messages_and_frameworks_are_counted() {
     ] {
         assert!(text.lines().any(|rendered| rendered == line), "{line} is not in:\n{text}");
     }
-    assert!(!text.lines().any(|line| line.starts_with("mezzo_master_frameworks_any")), "{text}");
+    // Mesos' names contain the framework, and so must not become names of Prometheus' metrics.
+    let mut names = text.lines().filter_map(|line| line.split(['{', ' ']).next());
+    assert!(!names.any(|name| name.starts_with("mezzo_master_frameworks_my")), "{text}");
 
     // With more frameworks than the limit (here 0), no per-framework metrics are reported.
     assert!(fixture.view.framework_figures(0).is_empty());
