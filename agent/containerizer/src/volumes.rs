@@ -58,7 +58,7 @@ pub use self::disks::{DiskError, check_disks, check_volumes};
 pub(crate) use self::external::ExternalVolumes;
 pub use self::external::{MountedVolume, VolumeDrivers, VolumeDriversError};
 pub use self::host_paths::{AllowedHostPaths, AllowedHostPathsError};
-pub(crate) use self::host_paths::{HostPath, HostPathError};
+pub(crate) use self::host_paths::{Creation, HostPath, HostPathError};
 pub(crate) use self::link::{LinkError, PersistentVolume, claim, link, list, put_link};
 pub(crate) use self::live_mount::mount_into_container;
 pub use self::named::named_path;

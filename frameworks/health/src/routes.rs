@@ -39,10 +39,12 @@ impl RouteHealth {
         let intervals = |seconds: u64| (seconds / history.interval_seconds.max(1)) as usize;
         let last = |seconds| newest_first.iter().take(intervals(seconds)).copied();
 
-        // A short burst of errors can outnumber the other requests of its minute.
-        let fails_at =
-            |age| newest_first.get(age).is_some_and(|counts: &Counts| counts.mostly_fail());
-        let has_lasted = fails_at(0) && fails_at(intervals(FAILURE_SECS));
+        // A short burst of errors can outnumber the other requests of its minute. Intervals without
+        // requests say nothing.
+        let fails = |counts: &Counts| counts.mostly_fail();
+        let mut earlier = last(2 * FAILURE_SECS).skip(intervals(FAILURE_SECS));
+        let has_lasted = newest_first.first().is_some_and(fails)
+            && earlier.find(|counts| counts.requests > 0).is_some_and(|counts| fails(&counts));
         let minute: Counts = last(FAILURE_SECS).sum();
         if has_lasted && minute.mostly_fail() && minute.requests >= REQUESTS_MIN {
             let Counts { requests, errors } = minute;
@@ -109,6 +111,7 @@ mod tests {
     fn fails_with_over_half_errors_for_a_minute_and_20_requests() {
         let message = "30 of 54 requests to web/api have failed within a minute";
         assert_eq!(health(9, "05555555"), RouteHealth::Failing(message.to_owned()));
+        assert!(matches!(health(30, "9---9---9"), RouteHealth::Failing(_)));
 
         for (requests, intervals) in
             [(9, "0999999"), (3, "9999999"), (9, "4444444"), (90, "--9---9")]

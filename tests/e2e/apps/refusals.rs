@@ -87,3 +87,34 @@ fn restart_leaves_the_instance_running_if_its_host_path_is_no_longer_allowed() -
     assert_waits(&fixture, "app restart db", "--allowed-host-paths");
     Ok(())
 }
+
+#[test]
+fn missing_device_command_or_host_path_leaves_the_instance_running() -> Result<()> {
+    let shared = tempfile::tempdir()?;
+    let path = shared.path().join("files");
+    std::fs::create_dir(&path)?;
+    std::fs::set_permissions(&shared, std::os::unix::fs::PermissionsExt::from_mode(0o755))?;
+
+    let mut cluster = Cluster::prepare(Options::default())?;
+    cluster.set_agent_flags(&[&format!("--allowed-host-paths={}", shared.path().display())]);
+    cluster.start_master()?;
+    cluster.start_agent()?;
+    let fixture = Fixture { marathon: Marathon::start(cluster.address(), &[])?, cluster };
+    let registry = Registry::start()?;
+    let image = registry.push_busybox("db", "", &["--config.cmd=sleep", "--config.cmd=9999"])?;
+    let bare = registry.push_busybox("bare", "", &[])?;
+
+    let mounts = format!("--mount data:/data -v {}:/files", path.display());
+    run(&fixture, &format!("app create db --image {image} --user app {mounts} --wait"));
+
+    assert_waits(&fixture, &format!("app update db --image {bare}"), "has no default command");
+    let device = "--docker-option device=/dev/kmsg";
+    let change = format!("app update db --force --image {image} {device}");
+    assert_waits(&fixture, &change, "--allowed-devices");
+
+    run(&fixture, "app rollback db --force --wait");
+    std::fs::remove_dir(&path)?;
+    assert_waits(&fixture, "app restart db", "the task's user cannot create it");
+    assert!(!path.exists());
+    Ok(())
+}

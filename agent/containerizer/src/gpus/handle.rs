@@ -32,6 +32,10 @@ impl Gpus {
         Gpus { inner: Arc::new(Inner { inventory, assignments, changed: Notify::new() }) }
     }
 
+    pub(crate) fn exist(&self) -> bool {
+        !self.inner.inventory.gpus().is_empty()
+    }
+
     /// Assigns `wanted` GPUs to a container and returns their ids. A container that already has
     /// GPUs keeps those. No other container can use the GPUs until they are released, but other
     /// containers can queue for them once this container is being destroyed.

@@ -28,7 +28,7 @@ use crate::provisioner::Provisioner;
 use crate::sandbox::{FileOwner, Sandbox};
 use crate::visibility::private_paths;
 use crate::volumes::{
-    self, FileKind, HostPath, HostPathError, PersistentVolume, Seed, View, ViewedVolume,
+    self, Creation, FileKind, HostPath, HostPathError, PersistentVolume, Seed, View, ViewedVolume,
 };
 use crate::{Container, ContainerizerConfig};
 
@@ -166,7 +166,7 @@ impl Sources<'_> {
                     None => Err(SourceError::NotAttached.into()),
                 },
                 VolumeSource::Anonymous => Ok(MountSource::RootfsPath(path_bytes(target))),
-                VolumeSource::Device(path) => self.device(path),
+                VolumeSource::Device(path) => device(path, self.devices),
                 VolumeSource::Image(_) => self.image(images.next()),
                 VolumeSource::ImageFile { name, .. } => self.image_file(images.next(), name),
                 VolumeSource::Tmpfs(tmpfs) => {
@@ -322,7 +322,7 @@ impl Sources<'_> {
         let resolve = || allowed.resolve(Path::new(path), read_only, &forbidden_paths, self.user());
         let host_path = match resolve() {
             Err(error) if error.is_missing() && self.request.is_docker => {
-                allowed.create(Path::new(path), &forbidden_paths, self.user())?;
+                allowed.create(Path::new(path), &forbidden_paths, self.user(), Creation::Real)?;
                 resolve()?
             }
             resolved => resolved?,
@@ -464,22 +464,6 @@ impl Sources<'_> {
         Ok(MountSource::Path(path_bytes(path)))
     }
 
-    fn device(&self, path: &str) -> Result<MountSource, BoxError> {
-        // Resolve symbolic links once, and use the resolved path for both the check and the mount.
-        // A task could change a link between two lookups.
-        let node = real_device_path(Path::new(path));
-        let node = node.ok_or_else(|| SourceError::NotADevice(path.to_owned()))?;
-
-        let wanted = device_at(&node, Access::default())?;
-        let is_wanted = |device: &Device| Device { access: wanted.access, ..*device } == wanted;
-        if let Devices::Only(allowed) = self.devices
-            && !SAFE_DEVICES.iter().chain(allowed).any(is_wanted)
-        {
-            return Err(SourceError::DeviceNotAllowed(path.to_owned()).into());
-        }
-        Ok(MountSource::Device(path_bytes(node)))
-    }
-
     fn image(&self, image: Option<(usize, &Image)>) -> Result<MountSource, BoxError> {
         let (number, image) = image.ok_or(SourceError::NoImage)?;
         let id = &self.spec.container_id;
@@ -502,6 +486,22 @@ impl Sources<'_> {
         }
         Ok(MountSource::Path(path_bytes(path)))
     }
+}
+
+pub(super) fn device(path: &str, devices: &Devices) -> Result<MountSource, BoxError> {
+    // Resolve symbolic links once, and use the resolved path for both the check and the mount.
+    // A task could change a link between two lookups.
+    let node = real_device_path(Path::new(path));
+    let node = node.ok_or_else(|| SourceError::NotADevice(path.to_owned()))?;
+
+    let wanted = device_at(&node, Access::default())?;
+    let is_wanted = |device: &Device| Device { access: wanted.access, ..*device } == wanted;
+    if let Devices::Only(allowed) = devices
+        && !SAFE_DEVICES.iter().chain(allowed).any(is_wanted)
+    {
+        return Err(SourceError::DeviceNotAllowed(path.to_owned()).into());
+    }
+    Ok(MountSource::Device(path_bytes(node)))
 }
 
 /// Returns `None` for a source in the sandbox, which may not have been fetched yet.

@@ -83,7 +83,7 @@ impl User {
         image: &Image,
     ) -> Result<Self, UserError> {
         let command_user = spec.command().and_then(|command| command.user.as_deref());
-        let mut user = match name_in_image(request, command_user, image) {
+        let user = match name_in_image(request, command_user, image) {
             Some(name) => User::from(image.resolve_user(name)?),
             None => match image.resolve_user(&spec.user) {
                 // The framework's user is an account on the agent's host, so most images do not
@@ -94,14 +94,23 @@ impl User {
                 result => User::from(result?),
             },
         };
-        user.groups.extend(image.resolve_groups(&request.overrides.groups)?);
+        user.in_container(request, image)
+    }
+
+    /// Adds the container's further groups, and translates all ids for the host.
+    pub(super) fn in_container(
+        mut self,
+        request: &ContainerRequest,
+        image: &Image,
+    ) -> Result<Self, UserError> {
+        self.groups.extend(image.resolve_groups(&request.overrides.groups)?);
 
         if request.has_user_namespace() {
-            for id in [&mut user.uid, &mut user.gid].into_iter().chain(&mut user.groups) {
+            for id in [&mut self.uid, &mut self.gid].into_iter().chain(&mut self.groups) {
                 *id = host_id(*id).ok_or(UserError::Unmapped(*id))?;
             }
         }
-        Ok(user)
+        Ok(self)
     }
 
     /// Returns the owner of a pod's files: root of the containers, which has no privileges on the

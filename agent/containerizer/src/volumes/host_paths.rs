@@ -13,8 +13,9 @@ use mezzo_agent_sys::{FileAccess, with_file_access};
 use mezzo_proto::v1;
 use mezzo_types::ALLOWED_HOST_PATHS_MAX;
 use nix::errno::Errno;
-use nix::fcntl::{OFlag, open};
+use nix::fcntl::{AtFlags, OFlag, open};
 use nix::sys::stat::{Mode, fstat, mkdirat};
+use nix::unistd::{AccessFlags, faccessat};
 
 use crate::host::path_lookup::{Links, open_path};
 use crate::host::real_path::real_path;
@@ -44,16 +45,31 @@ pub(crate) struct HostPath {
     pub(crate) inode: u64,
 }
 
+/// The treatment of a missing directory.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Creation {
+    Real,
+    /// Only checks that the user could create the directory.
+    Trial,
+}
+
 impl HostPath {
     fn create_below<'a>(
         &self,
         mut names: impl Iterator<Item = &'a OsStr> + Send,
         user: FileAccess<'_>,
+        creation: Creation,
     ) -> io::Result<()> {
         let relative = self.path.strip_prefix("/").map_err(io::Error::other)?;
         let top = open_path(File::open("/")?.as_fd(), relative, Links::Never)?;
         if fstat(&top)?.st_ino != self.inode {
             return Err(Errno::ESTALE.into());
+        }
+
+        if creation == Creation::Trial {
+            let check =
+                || faccessat(&top, ".", AccessFlags::W_OK, AtFlags::AT_EACCESS).map(|()| top);
+            return as_user(user, self.maps_ids, check).map(drop);
         }
 
         let create = |parent: OwnedFd, name: &OsStr| match mkdirat(
@@ -118,20 +134,21 @@ impl AllowedHostPaths {
         self.0.iter().map(to_proto).collect()
     }
 
-    /// Creates the missing directory `path` and its parents with the permissions of `user`. Does
-    /// nothing unless the task may write below the closest existing directory. The arguments are
+    /// Creates the missing directory `path` and its parents with the permissions of `user`. Returns
+    /// false unless the task may write below the closest existing directory. The arguments are
     /// those of [`resolve`](Self::resolve).
     pub(crate) fn create(
         &self,
         path: &Path,
         private_paths: &[PathBuf],
         user: FileAccess<'_>,
-    ) -> Result<(), HostPathError> {
+        creation: Creation,
+    ) -> Result<bool, HostPathError> {
         let mut ancestors =
             path.ancestors().map(|ancestor| (ancestor, self.resolve(ancestor, true, &[], user)));
         let existing =
             ancestors.find(|(_, found)| !found.as_ref().is_err_and(HostPathError::is_missing));
-        let Some((ancestor, Ok(parent))) = existing else { return Ok(()) };
+        let Some((ancestor, Ok(parent))) = existing else { return Ok(false) };
 
         // Only the closest entry counts: a read-only entry elsewhere below `parent` does not
         // contain the new directory.
@@ -139,7 +156,7 @@ impl AllowedHostPaths {
             self.real_entries().filter(|(allowed, _)| parent.path.starts_with(allowed));
         let closest = containing.max_by_key(|(allowed, _)| allowed.as_os_str().len());
         if closest.is_none_or(|(_, entry)| entry.read_only) {
-            return Ok(());
+            return Ok(false);
         }
         let mut private = private_paths.iter().filter_map(|private| private.canonicalize().ok());
         if private.any(|private| parent.path.starts_with(private)) {
@@ -148,8 +165,9 @@ impl AllowedHostPaths {
 
         let names = path.iter().skip(ancestor.iter().count());
         parent
-            .create_below(names, user)
-            .map_err(|source| HostPathError::Create { path: path.to_owned(), source })
+            .create_below(names, user, creation)
+            .map_err(|source| HostPathError::Create { path: path.to_owned(), source })?;
+        Ok(true)
     }
 
     /// Checks that a task may mount the absolute host path `path`, and resolves its symbolic links.

@@ -3,7 +3,8 @@
 //! 1. The apps with new code on the volumes neither start nor replace instances.
 //! 2. Their agents examine the volumes. A change or a doubt ends the inspection of an app, and of
 //!    the apps that share its volumes. Nothing has been stopped so far.
-//! 3. The new tasks that still run are stopped, because they could write after the answer.
+//! 3. The new tasks that still run are stopped, because they could write after the answer. A ready
+//!    task stops only if its agent would start the old release.
 //! 4. The agents examine those volumes again.
 //!
 //! An inspection is not stored. The next leader sees the same failure, and inspects again.
@@ -25,7 +26,7 @@ pub(crate) use self::writer::Writer;
 use crate::context::Context;
 use crate::timers::Timer;
 use crate::workloads::Workloads;
-use crate::{Effect, Examination};
+use crate::{Effect, Examination, LaunchCheck};
 
 /// Time for the answers of one round, and for a stop beyond its grace period. An agent examines a
 /// volume for at most 20 s.
@@ -88,6 +89,8 @@ pub(crate) struct Inspection {
     /// The writers whose tasks could still write.
     running: BTreeSet<PathId>,
     questions: BTreeMap<(PathId, AgentId), Question>,
+    /// True if an agent would start a writer's old release; `None` until it has answered.
+    consents: BTreeMap<(PathId, AgentId), Option<bool>>,
     stage: Stage,
     deadline_ns: u64,
 }
@@ -121,6 +124,7 @@ impl Inspection {
             obstacles,
             running: BTreeSet::new(),
             questions: BTreeMap::new(),
+            consents: BTreeMap::new(),
             stage: Stage::FirstRound,
             deadline_ns: 0,
         };
@@ -173,8 +177,11 @@ impl Inspection {
 
         let findings = self.findings();
         self.questions.retain(|(id, _), _| findings.is_unchanged(id));
-        if self.questions.is_empty() {
-            return if self.stage == Stage::FirstRound { Step::Choose } else { Step::Conclude };
+        if self.questions.is_empty() && self.stage != Stage::FirstRound {
+            return Step::Conclude;
+        }
+        if self.questions.is_empty() && (self.collect_consents(workloads, cx) || is_late) {
+            return Step::Choose;
         }
 
         for ((id, _), question) in &mut self.questions {
@@ -184,6 +191,27 @@ impl Inspection {
             }
         }
         self.wait(cx)
+    }
+
+    /// Asks the agents of the running writers. Returns true once all of them have answered.
+    fn collect_consents(&mut self, workloads: &Workloads, cx: &mut Context) -> bool {
+        for id in &self.running {
+            for check in self.writers[id].launch_checks(workloads) {
+                self.consents.entry((id.clone(), check.agent.clone())).or_insert_with(|| {
+                    cx.ask(Effect::CheckLaunch(check));
+                    None
+                });
+            }
+        }
+        self.consents.values().all(Option::is_some)
+    }
+
+    pub fn launch_checked(&mut self, check: &LaunchCheck, has_agreed: bool) {
+        let is_asked = self.writers.get(&check.app.id).is_some_and(|it| it.returns_to(&check.app));
+        let key = (check.app.id.clone(), check.agent.clone());
+        if is_asked && let Some(consent) = self.consents.get_mut(&key) {
+            *consent = Some(has_agreed);
+        }
     }
 
     /// Takes the answer of an agent; `None` if the call has failed.
@@ -233,7 +261,9 @@ impl Inspection {
         });
         let may_stop = |id: &PathId| {
             let writer = &self.writers[id];
+            let mut consents = self.consents.iter().filter(|((app, _), _)| app == id);
             returning.contains(id)
+                && consents.all(|(_, consent)| *consent == Some(true))
                 && writer.may_stop(workloads, cx)
                 && (is_site_down || !writer.is_highly_available(workloads))
         };

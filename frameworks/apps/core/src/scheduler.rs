@@ -221,6 +221,9 @@ impl Scheduler {
                     .change(&pull.app.id, |workload| workload.pulled(&pull, result, &mut self.cx));
             }
             Input::LaunchChecked(check, refusal) => {
+                for inspection in &mut self.inspections {
+                    inspection.launch_checked(&check, refusal.is_none());
+                }
                 self.workloads.change(&check.app.id, |workload| {
                     workload.launch_checked(&check, refusal, &mut self.cx);
                 });

@@ -1,10 +1,8 @@
 //! Has agents keep, copy, remove and list built images.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
-use mezzo_apps_core::{Catalog, ImageAnswer, ImageCall, ImageWork, StoredImage};
-use mezzo_apps_model::PathId;
+use mezzo_apps_core::{ImageAnswer, ImageCall, ImageWork, Scheduler, StoredImage};
 use mezzo_apps_model::built::KeepImage;
 use mezzo_builds::{BuildTask, BuiltImageError, NEEDED_IMAGES_MAX};
 use mezzo_sdk::v1::agent::{KeepImageRequest, KeptImage};
@@ -52,13 +50,13 @@ impl From<OperatorError> for CallError {
 }
 
 /// Returns the images of all current definitions, if `work` tells them to an agent.
-pub(super) fn needed_images(work: &ImageWork, catalog: &Catalog) -> Vec<String> {
-    if !matches!(work, ImageWork::SetExpendable(_)) {
-        return Vec::new();
+pub(super) fn needed_images(work: &ImageWork, core: &Scheduler) -> Vec<String> {
+    match work {
+        ImageWork::SetExpendable(_) => {
+            core.needed_images().into_iter().take(NEEDED_IMAGES_MAX).collect()
+        }
+        _ => Vec::new(),
     }
-
-    let names = catalog.apps(&PathId::root()).flat_map(|app| app.pinned_images());
-    BTreeSet::from_iter(names).into_iter().take(NEEDED_IMAGES_MAX).collect()
 }
 
 /// Returns the agent's answer, or the reason for a failure.
@@ -80,7 +78,11 @@ pub(super) async fn run(
     })
 }
 
-async fn ask(agent: &Agent, work: &ImageWork, needed_images: Vec<String>) -> Result<ImageAnswer, CallError> {
+async fn ask(
+    agent: &Agent,
+    work: &ImageWork,
+    needed_images: Vec<String>,
+) -> Result<ImageAnswer, CallError> {
     match work {
         ImageWork::Keep { request, bytes_max } => {
             let image = in_time(TRANSFER_TIMEOUT, keep(agent, request, *bytes_max)).await?;

@@ -298,7 +298,7 @@ impl State {
     pub(super) fn call_agent(&mut self, call: ImageCall, term: &Term) {
         let directory = Arc::clone(&self.directory);
         let master = term.master.clone();
-        let needed_images = image_calls::needed_images(&call.work, self.core.catalog());
+        let needed_images = image_calls::needed_images(&call.work, &self.core);
         self.background.start(term, async move {
             let result = image_calls::run(&directory, &master, &call, needed_images).await;
             Some(Input::AgentAnswered(call, result))

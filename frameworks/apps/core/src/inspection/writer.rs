@@ -8,10 +8,10 @@ use mezzo_apps_model::{App, PathId, Timestamp};
 use mezzo_types::AgentId;
 
 use super::Obstacle;
-use crate::Instance;
 use crate::context::Context;
 use crate::workload::{Workload, min_healthy_in_update};
 use crate::workloads::Workloads;
+use crate::{Instance, LaunchCheck};
 
 pub(crate) struct Writer {
     newest: Arc<App>,
@@ -113,6 +113,19 @@ impl Writer {
             instance.run.is_some() || (instance.is_ready() && refusal.is_some())
         };
         !self.live_instances(workloads).iter().any(is_needed)
+    }
+
+    /// Returns the question for the agent of each ready instance.
+    pub(super) fn launch_checks(&self, workloads: &Workloads) -> Vec<LaunchCheck> {
+        let ready = self.live_instances(workloads).into_iter().filter(|it| it.is_ready());
+        let checks = ready.filter_map(|instance| {
+            Some(LaunchCheck { app: self.earlier.clone()?, agent: instance.agent.id.clone() })
+        });
+        checks.collect()
+    }
+
+    pub(super) fn returns_to(&self, app: &App) -> bool {
+        self.since() == app.config_version()
     }
 
     /// Returns the time that the app allows for a stop.

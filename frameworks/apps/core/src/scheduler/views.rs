@@ -1,5 +1,6 @@
 //! Read access for the API.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use mezzo_apps_model::api;
@@ -125,6 +126,12 @@ impl Scheduler {
             oldest_later_release = oldest_later_release.into_iter().chain([release]).min();
         }
         versions
+    }
+
+    /// Returns the images of the definitions that can start without a user's request.
+    pub fn needed_images(&self) -> BTreeSet<String> {
+        let apps = self.workloads.iter().flat_map(|workload| workload.releases().launchable());
+        apps.flat_map(|app| app.pinned_images()).collect()
     }
 
     /// Returns whether no agent keeps a built image of this version of an app.

@@ -22,6 +22,9 @@ const VISITS_MIN: u64 = 3;
 /// Number of recent visits that suffice, so that a busy release is judged by its last second.
 const VISITS_KEPT: u64 = 50;
 const VISIT_AGE_MAX: Duration = Duration::from_secs(10);
+/// Number of visits for which older visits count too, so that light traffic also shows a fault.
+const RARE_VISITS: u64 = 2 * VISITS_MIN;
+const RARE_VISIT_AGE_MAX: Duration = Duration::from_secs(60);
 const GETS_KEPT: usize = 5;
 
 /// The latest responses of one release. They age only while further responses arrive.
@@ -70,7 +73,11 @@ impl Recent {
         };
         let mut used = 0;
         for (time_ns, report) in self.reports.iter().rev() {
-            if now.since(*time_ns) > VISIT_AGE_MAX || visits(&sum).requests >= VISITS_KEPT {
+            let newer = visits(&sum);
+            // Old errors say nothing against a release that has worked since.
+            let needs_older = newer.requests < RARE_VISITS && working(newer).is_none();
+            let age_max = if needs_older { RARE_VISIT_AGE_MAX } else { VISIT_AGE_MAX };
+            if now.since(*time_ns) > age_max || newer.requests >= VISITS_KEPT {
                 break;
             }
             for (path, counts) in &report.visits {
@@ -105,6 +112,23 @@ impl Baseline {
         }
     }
 
+    /// Returns how long the new release must wait for further visitors, if those of the old release
+    /// are served, and its own are not known to be.
+    pub fn wait_for_visitors(&self, new: &Responses) -> Duration {
+        let own = visits(new);
+        let served = self.served(visits(&self.responses)).unwrap_or_default();
+
+        if served.requests == 0 || Regression::has_enough_visits(new) {
+            Duration::ZERO
+        } else if nearly_all_fail(own) {
+            RARE_VISIT_AGE_MAX
+        } else if own.requests == 0 && served.requests.max(self.earlier.requests) >= VISITS_MIN {
+            VISIT_AGE_MAX
+        } else {
+            Duration::ZERO
+        }
+    }
+
     /// Returns the responses to a `selection` of the old release's visitors, if they are good.
     fn served(&self, selection: Counts) -> Option<Counts> {
         // The route's path shows a fault that has begun just before the update.
@@ -115,6 +139,11 @@ impl Baseline {
 }
 
 impl Regression {
+    /// Returns whether the visits are enough to tell a broken release from one broken path.
+    fn has_enough_visits(responses: &Responses) -> bool {
+        visits(responses).requests >= RARE_VISITS
+    }
+
     pub fn find(new: &Responses, baseline: &Baseline) -> Option<Regression> {
         let old = &baseline.responses;
         let between = |new_counts, old_counts: Option<Counts>| {
@@ -185,4 +214,23 @@ fn without_worst_path(responses: &Responses) -> Counts {
     let worst = worst_path(responses).map(|(path, _)| path);
     let others = responses.visits.iter().filter(|(path, _)| Some(**path) != worst);
     others.map(|(_, counts)| *counts).sum()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn old_errors_count_only_until_a_visit_succeeds() {
+        let mut recent = Recent::default();
+        let mut add = |second: u64, status, requests| {
+            let now = Now { mono_ns: second * 1_000_000_000, unix_ns: 0 };
+            let visits = [(0, Counts::of(status, requests))].into();
+            super::visits(&recent.add(now, Responses { visits, ..Responses::default() }))
+        };
+
+        add(0, 500, 30);
+        assert_eq!(add(20, 500, 1), Counts { requests: 31, errors: 31 });
+        assert_eq!(add(40, 200, 4), Counts { requests: 4, errors: 0 });
+    }
 }

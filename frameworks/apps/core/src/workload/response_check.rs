@@ -286,7 +286,11 @@ impl Comparison {
 
         set_timer(instances, AppTimer::Verdict, Some(SILENCE_MAX), cx);
         let Some(regression) = Regression::find(&recent, baseline) else {
-            self.verdict = Verdict::Good;
+            let is_open = cx.now.since(self.changed_ns) < baseline.wait_for_visitors(&recent);
+            if is_open && matches!(self.verdict, Verdict::Good) {
+                withdraw_approval(instances, cx);
+            }
+            self.verdict = if is_open { Verdict::Pending } else { Verdict::Good };
             return None;
         };
 

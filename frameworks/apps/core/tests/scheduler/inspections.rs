@@ -130,6 +130,25 @@ fn migration_that_has_changed_the_volume_keeps_the_old_release_away() {
 }
 
 #[test]
+fn working_writer_is_not_stopped_if_its_agent_would_refuse_the_old_release() {
+    for refusal in [None, Some("plugin 'audit' is down")] {
+        let shop = |code, worker| [web(code, "never"), user("worker", worker, "never")];
+        let mut world = after(&[&shop("v1", "v1")]);
+        world.request(file(&world, &shop("v2", "sick")), by_ann(Source::File), true).unwrap();
+        world.run(15.0);
+        assert_eq!(world.commands(WEB), ["v2"]);
+
+        for agent in &mut world.cluster.agents {
+            agent.refusal = refusal;
+        }
+        let tasks = world.ids(WEB);
+        world.run(90.0);
+
+        assert_eq!(world.ids(WEB) == tasks, refusal.is_some(), "{}", world.explain(WEB));
+    }
+}
+
+#[test]
 fn working_site_is_not_stopped_for_a_failed_worker() {
     let shop = |code, worker| {
         let mut site = web(code, "never");

@@ -119,6 +119,17 @@ fn release_that_fails_nearly_all_requests_rolls_back() {
 }
 
 #[test]
+fn light_traffic_also_shows_a_release_that_fails_every_visitor() {
+    for (pause, lacks_index) in [(2, true), (2, false), (5, true), (5, false)] {
+        let router =
+            Router { pause_seconds: Some(pause), lacks_index, ..Router::with(&CROWD[1..]) };
+
+        assert_eq!(outcomes("index", &router), [Failed; 2], "{pause} {lacks_index}");
+        assert_eq!(outcomes("v2", &router), [Succeeded; 2], "{pause} {lacks_index}");
+    }
+}
+
+#[test]
 fn few_errors_a_warm_up_and_a_shared_fault_roll_nothing_back() {
     for visitors in [&[], CROWD] {
         let router = Router::with(visitors);

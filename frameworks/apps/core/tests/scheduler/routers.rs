@@ -32,6 +32,8 @@ pub struct Router {
     pub lacks_index: bool,
     pub is_database_down: bool,
     pub is_silent: bool,
+    /// If set, the visitors come one by one, with this many seconds between their requests.
+    pub pause_seconds: Option<u64>,
     /// The releases that had backends at the last tick.
     pub served: [Option<Timestamp>; 2],
     pub request_count: u64,
@@ -45,6 +47,7 @@ impl Router {
     /// Tells the scheduler that the router exists, and what its visitors have got so far.
     pub fn connect(&self, world: &mut World) {
         let requests = 10 * self.visitors.iter().map(|(_, rate)| rate).sum::<u64>();
+        let requests = self.pause_seconds.map_or(requests, |pause| 15 / pause);
         world.traffic = Some(Counts::of(if self.is_database_down { 500 } else { 200 }, requests));
     }
 
@@ -89,6 +92,15 @@ impl Router {
     }
 
     fn visit(&mut self, backend: &Instance, is_new: bool, time: Timestamp, into: &mut Responses) {
+        if let Some(pause) = self.pause_seconds {
+            let second = time.unix_ms().unsigned_abs() / 1000;
+            if second.is_multiple_of(pause) {
+                let (path, _) = self.visitors[(second / pause) as usize % self.visitors.len()];
+                into.add_visits(path, self.status(backend, path, time), 1);
+            }
+            return;
+        }
+
         let stray = is_new.then_some((BUGGY_PATH, self.stray_requests));
         for (path, rate) in self.visitors.clone().into_iter().chain(stray) {
             for _ in 0..rate {

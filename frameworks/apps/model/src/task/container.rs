@@ -27,7 +27,14 @@ impl App {
         let fallback = if self.image().is_some() { "" } else { default_user };
         let user = if self.is_pod() { "" } else { self.user.as_deref().unwrap_or(fallback) };
         let container = build(self, &Launch::placeholder(self), &self.placeholder_ports());
+        let command = self.image().map(|_| v1::CommandInfo {
+            uris: Vec::new(),
+            environment: None,
+            ..super::command(self, v1::Environment::default())
+        });
+
         v1::master::LaunchCheck {
+            command,
             container: container.map(Box::new),
             user: user.to_owned(),
             has_volumes: self.has_local_volumes(),
