@@ -7,7 +7,7 @@ import os
 import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
-ready_at = time.monotonic() + float(os.environ.get("WARM_UP", 0))
+ready_at = time.monotonic() + float(os.environ.get("WARM_UP", "0"))
 
 
 class Handler(BaseHTTPRequestHandler):
@@ -15,7 +15,7 @@ class Handler(BaseHTTPRequestHandler):
         if self.path == "/crash":
             os._exit(1)
 
-        status = int(os.environ.get("BUG" if self.path == "/bug" else "STATUS", 200))
+        status = int(os.environ.get("BUG" if self.path == "/bug" else "STATUS", "200"))
         if time.monotonic() < ready_at:
             status = 503
         if os.path.exists(os.environ.get("OUTAGE", "")):
@@ -29,5 +29,5 @@ class Handler(BaseHTTPRequestHandler):
         pass
 
 
-print("answering with", os.environ.get("STATUS", 200), flush=True)
+print("answering with", os.environ.get("STATUS", "200"), flush=True)
 ThreadingHTTPServer(("", int(os.environ["PORT0"])), Handler).serve_forever()

@@ -8,7 +8,7 @@ echo extra > extra/file
 echo nested > extra/sub/file
 cd context
 
-for name in file other.txt notes.md .hidden 'with space' 'été' '[a].txt' '$HOME' ignored.log kept.log \
+for name in file other.txt notes.md .hidden 'with space' 'été' '[a].txt' \$HOME ignored.log kept.log \
     app/{main.py,README.md,.env,cache/junk,keys/private,src/a.py,src/deep/b.py,src/deep/c.md} \
     site/index.html a/{x,y}/same.txt bin/{tool,setuid}; do
     echo "content of $name" > "$name"
