@@ -1,4 +1,4 @@
-import { type RefObject, useEffect, useReducer, useState } from "react";
+import { type RefObject, useEffect, useEffectEvent, useReducer, useState } from "react";
 import { errorMessage } from "../format";
 import type { Harm, Preview } from "./model";
 
@@ -19,30 +19,35 @@ export function usePreview(form: RefObject<HTMLFormElement | null>, plan?: Plann
   const [edits, onEdit] = useReducer((count: number) => count + 1, 0);
   const [answer, setAnswer] = useState<Answer>();
 
+  // `plan` may be a new function in each render, which must not plan the form again.
+  const hasPlan = plan !== undefined;
+  const planForm = useEffectEvent(() =>
+    form.current?.matches(":valid") ? plan?.(new FormData(form.current)) : undefined,
+  );
+
   useEffect(() => {
     let isCurrent = true;
     async function update() {
       const next: Answer = { edits };
       try {
-        if (form.current?.matches(":valid"))
-          next.preview = await plan?.(new FormData(form.current));
+        next.preview = await planForm();
       } catch (error) {
         next.error = errorMessage(error);
       }
       if (isCurrent) setAnswer(next);
     }
 
-    const timer = setTimeout(update, edits === 0 || !plan ? 0 : DELAY_MS);
+    const timer = setTimeout(update, edits === 0 || !hasPlan ? 0 : DELAY_MS);
     return () => {
       isCurrent = false;
       clearTimeout(timer);
     };
-  }, [edits]);
+  }, [edits, hasPlan]);
 
   return {
     preview: answer?.preview ?? {},
     error: answer?.error,
-    isLoading: plan !== undefined && answer?.edits !== edits,
+    isLoading: hasPlan && answer?.edits !== edits,
     onEdit,
     setHarms: (harms: Harm[]) => setAnswer({ edits, preview: { ...answer?.preview, harms } }),
   };

@@ -1,1 +1,0 @@
-import{Yt as e,wt as n}from"./index-BgpN2VZt.js";import{t}from"./Journal-Dnq1u0C1.js";var r=e();function i(){return r.jsx(n,{title:`Events`,command:`mezzo events`,children:r.jsx(t,{})})}export{i as default};
