@@ -15,6 +15,7 @@
 //! - `digest`: hashes the sources of committed build results.
 //! - `dependency_rules`: checks the dependencies between crates (`cargo xtask law`).
 //! - `style`: checks the width of comments, paragraphs and plain statements.
+//! - `languages`: runs the linters of the languages other than Rust.
 //! - `verify`: runs the static checks.
 //! - `test`: runs the tests and the named suites.
 //! - `fresh`: runs the commands of the README on a minimal Debian.
@@ -45,6 +46,7 @@ mod environment;
 mod fresh;
 mod host;
 mod kills;
+mod languages;
 mod metadata;
 mod nextest;
 mod outages;
@@ -102,6 +104,8 @@ enum Command {
     Law,
     /// Check the width of comments, paragraphs and plain statements
     Style,
+    /// Lint the workflows, and new files in Python, shell, Go and TypeScript
+    Languages,
     /// Run the deterministic simulation (docs/development/simulation.md)
     Sim {
         /// 1: the cores of masters and agents; 2: groups of masters with their replicated log; 3:
@@ -158,6 +162,7 @@ fn main() -> ExitCode {
         Command::Fix => verify::fix(),
         Command::Law => dependency_rules::run(),
         Command::Style => style::run(),
+        Command::Languages => languages::run(),
         Command::Sim { tier, seed, count, steps, trace } => {
             sim::run(tier, seed, count, steps, trace)
         }

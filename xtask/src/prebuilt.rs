@@ -24,10 +24,14 @@ const SHARED_LIBRARIES: &str = "/var/cache/mezzo-build";
 const OLDEST_NODE: u32 = 26;
 /// The versions are fixed, so that a new lint cannot fail an unchanged commit.
 const SCRIPT_LINTERS: [&str; 2] = ["actionlint=1.7.12", "shellcheck=0.11.0"];
+/// The Python that runs the linters from PyPI.
+const PYTHON: &str = "python=3.15";
 
 pub const NEXTEST: Tool =
     Tool { name: "cargo-nextest", version: "0.9.132", features: "default-no-update" };
 pub const MDBOOK: Tool = Tool { name: "mdbook", version: "0.5.2", features: "search" };
+pub const RUFF: PythonTool = PythonTool { name: "ruff", version: "0.17.9" };
+pub const MYPY: PythonTool = PythonTool { name: "mypy", version: "2.5.0" };
 
 /// Installs a prebuilt RocksDB if it is missing, and returns its directory, which contains `lib`
 /// and `include`. Returns `None` if no conda package manager is available or the installation
@@ -125,16 +129,58 @@ impl Tool {
 /// # Errors
 /// When no conda package manager is available, or the installation fails.
 pub fn script_linters() -> Result<PathBuf> {
+    let directory = install_once(&SCRIPT_LINTERS.join("-").replace('=', "-"), |staged| {
+        create_environment(require_manager()?, staged, &SCRIPT_LINTERS)
+    })?;
+    Ok(directory.join("bin"))
+}
+
+/// A program from PyPI, which has newer releases than conda-forge.
+pub struct PythonTool {
+    name: &'static str,
+    version: &'static str,
+}
+
+impl PythonTool {
+    /// Installs the program with its own Python if it is missing, and returns a command that runs
+    /// the program.
+    ///
+    /// # Errors
+    /// When no conda package manager is available, or the installation fails.
+    pub fn command(&self) -> Result<Command> {
+        let PythonTool { name, version } = *self;
+        // The scripts in `bin` name the staging directory, so run the modules instead. `-I` hides
+        // the user's own packages.
+        let module = |directory: &Path, module| {
+            let mut python = cargo::in_workspace(directory.join("bin/python"));
+            python.args(["-I", "-m", module]);
+            python
+        };
+
+        let directory = install_once(&format!("{name}-{version}"), |staged| {
+            create_environment(require_manager()?, staged, &[PYTHON, "pip"])?;
+            let mut pip = module(staged, "pip");
+            pip.args(["install", "--quiet", "--no-compile", "--root-user-action=ignore"]);
+            pip.arg(format!("{name}=={version}"));
+            cargo::run(pip)
+        })?;
+        Ok(module(&directory, name))
+    }
+}
+
+/// Returns the directory `name` in the target directory. If it is missing, `install` creates it at
+/// a temporary path, so that an interrupted installation is never used.
+fn install_once(name: &str, install: impl FnOnce(&Path) -> Result<()>) -> Result<PathBuf> {
     let target = cargo::target()?;
-    let directory = target.join(SCRIPT_LINTERS.join("-").replace('=', "-"));
+    let directory = target.join(name);
     if !directory.exists() {
         let staging = tempfile::tempdir_in(target)?;
         let staged = staging.path().join("installed");
-        create_environment(require_manager()?, &staged, &SCRIPT_LINTERS)?;
+        install(&staged)?;
         std::fs::rename(&staged, &directory)
-            .context("cannot move the linters out of their staging directory")?;
+            .with_context(|| format!("cannot move {name} out of its staging directory"))?;
     }
-    Ok(directory.join("bin"))
+    Ok(directory)
 }
 
 /// Returns the directory into which [`install_node`] installs. [`cargo::in_workspace`] puts its

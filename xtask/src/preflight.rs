@@ -8,7 +8,10 @@ use anyhow::{Result, ensure};
 use nix::unistd::{AccessFlags, access, geteuid};
 
 use crate::packages::Package;
-use crate::{apt, host, prebuilt};
+use crate::{apt, cargo, host, prebuilt};
+
+/// The minor version of Go that the modules require.
+const OLDEST_GO: u32 = 27;
 
 /// A property of the machine that some tests or scenarios need.
 #[derive(Clone, Copy)]
@@ -25,6 +28,8 @@ pub enum Requirement {
     Package(Package),
     /// A package manager for conda-forge.
     Conda,
+    /// A recent Go on the `PATH`. Debian's version is too old.
+    Go,
 }
 
 impl Requirement {
@@ -61,6 +66,10 @@ impl Requirement {
             Requirement::Conda => {
                 ensure!(prebuilt::require_manager().is_ok(), "micromamba is not installed");
             }
+            Requirement::Go => ensure!(
+                go_version().is_some_and(|version| version >= OLDEST_GO),
+                "Go 1.{OLDEST_GO} or newer is not installed"
+            ),
         }
         Ok(())
     }
@@ -69,6 +78,14 @@ impl Requirement {
 /// Returns whether the variable `CI` is `true`.
 pub fn is_ci() -> bool {
     std::env::var("CI").is_ok_and(|value| value == "true")
+}
+
+/// Returns the minor version of Go.
+fn go_version() -> Option<u32> {
+    let mut go = cargo::in_workspace("go");
+    go.args(["env", "GOVERSION"]);
+    let version = cargo::read(go).ok()?;
+    version.strip_prefix("go1.")?.split(|c: char| !c.is_ascii_digit()).next()?.parse().ok()
 }
 
 fn can_create_namespaces() -> bool {

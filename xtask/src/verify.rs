@@ -2,17 +2,10 @@
 
 use anyhow::Result;
 
-use crate::preflight::{Preflight, Requirement};
+use crate::languages::Linters;
+use crate::preflight::Preflight;
 use crate::steps::Steps;
-use crate::{cargo, dependency_rules, ebpf, host, prebuilt, style, web};
-
-/// The scripts that run as root on users' machines.
-const INSTALLATION_SCRIPTS: [&str; 4] = [
-    "packaging/install.sh",
-    "packaging/debian/postinst",
-    "packaging/debian/postrm",
-    "packaging/debian/prerm",
-];
+use crate::{cargo, dependency_rules, ebpf, host, style, web};
 
 /// `cargo xtask verify`: runs all static checks, the fastest first.
 ///
@@ -20,7 +13,7 @@ const INSTALLATION_SCRIPTS: [&str; 4] = [
 /// When a step fails.
 pub fn run() -> Result<()> {
     let mut preflight = Preflight::default();
-    let can_lint_scripts = preflight.allows("actionlint and ShellCheck", Requirement::Conda);
+    let linters = Linters::select(&mut preflight)?;
     preflight.announce()?;
     host::prepare(&[])?;
 
@@ -34,9 +27,7 @@ pub fn run() -> Result<()> {
     steps.run("law", dependency_rules::run);
     steps.run("ebpf hash", ebpf::verify);
     steps.run("web hash", web::verify);
-    if can_lint_scripts {
-        steps.run("scripts", lint_scripts);
-    }
+    linters.run(&mut steps);
     steps.run("web", || web::run_script("check", &[]));
     steps.run("lints", || {
         let arguments = ["clippy", "--workspace", "--all-targets", "--", "-D", "warnings"];
@@ -60,19 +51,6 @@ pub fn run() -> Result<()> {
 
     preflight.print();
     steps.finish()
-}
-
-/// Checks the release workflow and the installation scripts.
-fn lint_scripts() -> Result<()> {
-    let linters = prebuilt::script_linters()?;
-    let mut actionlint = cargo::in_workspace(linters.join("actionlint"));
-    actionlint
-        .arg("-shellcheck")
-        .arg(linters.join("shellcheck"))
-        .arg(".github/workflows/release.yml");
-    let mut shellcheck = cargo::in_workspace(linters.join("shellcheck"));
-    shellcheck.args(INSTALLATION_SCRIPTS);
-    cargo::run(actionlint).and(cargo::run(shellcheck))
 }
 
 /// `cargo xtask fix`: applies automatic lint fixes and formats the code.
