@@ -1,5 +1,5 @@
 //! The suite `client`: builds the client for Windows, runs it under Wine, and checks that it
-//! compiles for macOS.
+//! compiles for macOS. `verify` checks only that the client compiles for this machine.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -25,6 +25,17 @@ pub fn build_windows(profile: &str) -> Result<PathBuf> {
     build.args(["--profile", profile]);
     cargo::run(build)?;
     Ok(target_directory()?.join(WINDOWS).join(cargo::profile_directory(profile)).join("mezzo.exe"))
+}
+
+/// Runs `cargo check` for this machine. A build of the workspace cannot replace this check, because
+/// it enables the feature `daemons`. Another target would share no checked dependency with clippy.
+///
+/// # Errors
+/// When the check fails.
+pub fn check_host() -> Result<()> {
+    let mut check = cargo::command(["check", "--locked"]);
+    check.args(SELECTION);
+    cargo::run(check)
 }
 
 /// Runs `cargo check` for macOS. Linking would need Apple's SDK.

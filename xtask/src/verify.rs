@@ -1,11 +1,11 @@
-//! Static checks: formatting, style, dependency rules, lints and rustdoc.
+//! Static checks: formatting, style, dependency rules, lints, the portable client and rustdoc.
 
 use anyhow::Result;
 
 use crate::languages::Linters;
 use crate::preflight::Preflight;
 use crate::steps::Steps;
-use crate::{cargo, dependency_rules, ebpf, host, style, web};
+use crate::{cargo, client, dependency_rules, ebpf, host, style, web};
 
 /// `cargo xtask verify`: runs all static checks, the fastest first.
 ///
@@ -33,6 +33,7 @@ pub fn run() -> Result<()> {
         let arguments = ["clippy", "--workspace", "--all-targets", "--", "-D", "warnings"];
         cargo::compile(cargo::command(arguments))
     });
+    steps.run("client", client::check_host);
     steps.run("rustdoc", || {
         // rustdoc merges its indexes into the existing files, and fails on a file that an
         // interrupted run has cut short.
