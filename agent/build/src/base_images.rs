@@ -11,9 +11,11 @@ use crate::diagnosis::io_failure;
 use crate::digest::Digest;
 use crate::dockerfile::Registries;
 use crate::image::Image;
-use crate::registries;
+use crate::{implied_directories, registries};
 
 const LOGINS_FILE: &str = "/run/logins.json";
+/// Marks an image whose [`implied_directories`] are correct.
+const CORRECTED_FILE: &str = "corrected";
 
 pub struct BaseImages<'a> {
     buildah: &'a Buildah,
@@ -49,6 +51,18 @@ impl<'a> BaseImages<'a> {
         Ok((image.architecture == architecture).then_some((id, image)))
     }
 
+    /// Corrects the layers of an image once, even if the build that has pulled it was killed.
+    fn correct(&self, image: Digest) -> io::Result<()> {
+        let storage = self.cache.storage();
+        let mark = storage.image_dir(image).join(CORRECTED_FILE);
+        if !mark.exists() {
+            implied_directories::correct(&storage.layers_of(image)?)?;
+            fs::write(mark, "")?;
+            self.cache.use_image(image)?;
+        }
+        Ok(())
+    }
+
     fn download(&self, name: &str, architecture: &str) -> Result<(Digest, Image), BuildFailure> {
         println!("Pulling {name}");
         let source = format!("docker://{name}");
@@ -64,9 +78,13 @@ impl<'a> BaseImages<'a> {
 
 impl Registries for BaseImages<'_> {
     fn pull(&mut self, name: &str, architecture: &str) -> Result<(Digest, Image), BuildFailure> {
-        match self.find(name, architecture).map_err(io_failure("read the cache"))? {
-            Some(found) => Ok(found),
-            None => self.download(name, architecture),
-        }
+        let (id, image) =
+            match self.find(name, architecture).map_err(io_failure("read the cache"))? {
+                Some(found) => found,
+                None => self.download(name, architecture)?,
+            };
+
+        self.correct(id).map_err(io_failure("prepare a base image"))?;
+        Ok((id, image))
     }
 }

@@ -3,7 +3,7 @@
 //! The result of a step is one layer. Its key in the cache is a hash of the layers before the step,
 //! of the action, and of all files that the action reads.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fs::{self, Permissions};
 use std::io::{self, BufWriter, ErrorKind, Write};
 use std::os::unix::fs::PermissionsExt;
@@ -118,11 +118,8 @@ impl<'a> Builder<'a> {
     /// Turns the changes above `base` into a layer of the cache.
     fn commit(&mut self, key: Digest, overlay: Overlay, base: &[Layer]) -> io::Result<Layer> {
         let draft = overlay.close()?;
-        let changes = Changes::read(&draft.files())?;
-        let mut omitted = BTreeSet::new();
-        if changes.has_hard_links() {
-            omitted = changes.link_sources(&self.mount(base)?)?;
-        }
+        let mut changes = Changes::read(&draft.files())?;
+        let omitted = changes.drop_unchanged(&self.mount(base)?)?;
 
         let id = draft.seal(top(base), &changes, omitted)?;
         self.cache.add_step(key, id, &draft)

@@ -4,6 +4,7 @@
 //! and processes. All further isolation belongs to a thread, which passes it on to the command.
 
 use std::fs::{self, File};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 use std::{env, io, panic, thread};
@@ -138,7 +139,11 @@ impl Mount {
         let target = root.resolve(&self.target)?;
         match &self.content {
             Content::Path(source) => bind(source, &target)?,
-            Content::Memory(options) => mount_tmpfs(&target, options)?,
+            // A tmpfs takes the mode of the directory that it covers, unless `options` has a mode.
+            Content::Memory(options) => {
+                let mode = target.metadata().map_or(0o1777, |covered| covered.mode() & 0o7777);
+                mount_tmpfs(&target, &format!("mode={mode:o},{options}"))?;
+            }
         }
 
         if self.is_read_only {

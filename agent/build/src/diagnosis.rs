@@ -1,9 +1,11 @@
 //! Turns errors into failures with a remedy.
 
 use std::io::{self, ErrorKind};
+use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
 
 use mezzo_builds::{BuildFailure, FailureKind};
+use nix::sys::signal::Signal;
 
 /// The beginning of the line with which Buildah ends after a failure.
 const ERROR_PREFIX: &str = "Error: ";
@@ -60,6 +62,9 @@ pub fn diagnose(status: ExitStatus, output: &str) -> BuildFailure {
 pub fn diagnose_command(status: ExitStatus, output: &str) -> BuildFailure {
     full_disk(output).unwrap_or_else(|| match status.code() {
         Some(code) => FailureKind::Dockerfile.because(format_args!("exit status {code}")),
+        // Only the first process of a namespace ignores the signals that it sends to itself.
+        None if status.signal() == Some(Signal::SIGTERM as i32) => FailureKind::Dockerfile
+            .because("a command that signals itself is not supported; name the processes to kill"),
         None => FailureKind::Dockerfile.because(status),
     })
 }
@@ -74,8 +79,6 @@ fn full_disk(output: &str) -> Option<BuildFailure> {
 
 #[cfg(test)]
 mod tests {
-    use std::os::unix::process::ExitStatusExt;
-
     use super::*;
 
     fn failure(output: &str) -> (FailureKind, String) {

@@ -21,7 +21,7 @@ mod selection;
 mod writer;
 
 pub use account::Account;
-pub use changes::Changes;
+pub use changes::{Changes, is_opaque};
 pub use mode::Mode;
 pub use ownership::Ownership;
 pub use root::Root;

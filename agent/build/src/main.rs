@@ -6,7 +6,7 @@
 //!   says when the cache must give way.
 //! - `dockerfile` turns the Dockerfile into a `plan` and the configuration of the `image`, while
 //!   `base_images` pulls the images that it names with `buildah`. `registries` writes the settings
-//!   for that, and `storage` and `tar_split` read the result.
+//!   for that, `storage` and `tar_split` read the result, and `implied_directories` corrects it.
 //! - `builder` carries out the plan, each step in an `overlay`. `files` copies into it. `runner`
 //!   runs a command there in a `container`, and `output` relays its text.
 //! - `steps` stores the `layer` of each step, `compressed` has the layers for the agent, and both
@@ -27,6 +27,7 @@ mod disk;
 mod dockerfile;
 mod files;
 mod image;
+mod implied_directories;
 mod input;
 mod layer;
 mod layout;

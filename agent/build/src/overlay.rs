@@ -1,15 +1,14 @@
 //! Joins layers into a root file system.
 
-use std::fs::{self, Permissions};
-use std::os::unix::fs::{PermissionsExt, symlink};
+use std::os::unix::fs::{MetadataExt, symlink};
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
-use std::{env, io};
+use std::{env, fs, io};
 
 use nix::mount::{MsFlags, mount, umount};
 
 use crate::buildah::RUN_DIR;
-use crate::files::Root;
+use crate::files::{Ownership, Root};
 use crate::layer::Layer;
 use crate::steps::Draft;
 
@@ -47,7 +46,10 @@ impl Overlay {
 
         let draft = Draft::create(workspace)?;
         let work_dir = tempfile::tempdir_in(workspace)?.keep();
-        fs::set_permissions(draft.files(), Permissions::from_mode(ROOT_MODE))?;
+        // The root directory is the upper directory, so it must take over the owner by itself.
+        let below = layers.last().map(|layer| layer.files.metadata()).transpose()?;
+        let (uid, gid) = below.map_or((0, 0), |root| (root.uid(), root.gid()));
+        Ownership { uid, gid, mode: ROOT_MODE }.apply(&draft.files())?;
 
         // The options must fit into one page, so they name the layers by short, relative links.
         let directory = tempfile::tempdir_in(RUN_DIR)?.keep();

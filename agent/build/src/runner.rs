@@ -5,7 +5,8 @@ use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::fchown;
+use std::os::unix::fs::{fchown, symlink};
+use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
@@ -20,8 +21,28 @@ use crate::files::{Account, Ownership, Root, Selection, Writer};
 use crate::output;
 use crate::plan::{Mount, MountKind, Run};
 
-/// The directories that a command shares with the task.
-const KERNEL_DIRS: [&str; 3] = ["/dev", "/proc", "/sys"];
+const KERNEL_DIRS: [&str; 3] = [DEVICES_DIR, "/proc", "/sys"];
+const DEVICES_DIR: &str = "/dev";
+/// The paths that a command shares with the task.
+const SHARED_PATHS: [&str; 9] = [
+    "/dev/full",
+    "/dev/null",
+    "/dev/pts",
+    "/dev/random",
+    "/dev/tty",
+    "/dev/urandom",
+    "/dev/zero",
+    "/proc",
+    "/sys",
+];
+/// The links in [`DEVICES_DIR`], and their targets.
+const DEVICE_LINKS: [(&str, &str); 5] = [
+    ("fd", "/proc/self/fd"),
+    ("ptmx", "pts/ptmx"),
+    ("stderr", "/proc/self/fd/2"),
+    ("stdin", "/proc/self/fd/0"),
+    ("stdout", "/proc/self/fd/1"),
+];
 const SHARED_MEMORY_DIR: &str = "/dev/shm";
 const HOSTS_FILE: &str = "/etc/hosts";
 const RESOLVER_FILE: &str = "/etc/resolv.conf";
@@ -74,17 +95,21 @@ impl Runner<'_> {
         // Only the owner of a pipe can open it again as /dev/stdout. An invalid user fails later.
         let _ = fchown(&output, Some(account.uid), None);
         let mut command = Command::new(&run.command[0]);
-        command.args(&run.command[1..]);
+        // A signal to the command's group must not reach the builder.
+        command.args(&run.command[1..]).process_group(0);
         command.stdin(Stdio::null()).stdout(output.try_clone()?).stderr(output);
 
         // Of two variables with the same name, the later one wins.
-        command.env_clear().env("HOME", &account.home);
+        command.env_clear();
         for (name, value) in &self.request.arguments {
             if PROXY_ARGUMENTS.contains(&name.to_uppercase().as_str()) {
                 command.env(name.to_uppercase(), value).env(name.to_lowercase(), value);
             }
         }
         command.envs(&run.variables);
+        if run.variables.get("HOME").is_none_or(String::is_empty) {
+            command.env("HOME", &account.home);
+        }
         for Mount { kind, .. } in &run.mounts {
             if let MountKind::Secret { id, variable: Some(name), .. } = kind {
                 command.env(name, OsStr::from_bytes(&self.request.secrets[id].0));
@@ -126,12 +151,18 @@ impl Runner<'_> {
             format!("127.0.0.1\tlocalhost {HOSTNAME}\n::1\tlocalhost ip6-localhost ip6-loopback\n");
         let resolver = fs::read(RESOLVER_FILE).unwrap_or_default();
 
+        let devices = tempfile::tempdir_in(memory)?.keep();
+        for (name, target) in DEVICE_LINKS {
+            symlink(target, devices.join(name))?;
+        }
+
         let mut mounts = vec![
+            writable(DEVICES_DIR, Content::Path(devices)),
             writable(SHARED_MEMORY_DIR, Content::Memory("mode=1777".to_owned())),
             writable(HOSTS_FILE, store(memory, hosts.as_bytes(), SETTINGS)?),
             writable(RESOLVER_FILE, store(memory, &resolver, SETTINGS)?),
         ];
-        mounts.extend(KERNEL_DIRS.map(|path| writable(path, Content::Path(path.into()))));
+        mounts.extend(SHARED_PATHS.map(|path| writable(path, Content::Path(path.into()))));
         if let Some((path, text)) = &run.script {
             mounts.push(writable(path, store(memory, text.as_bytes(), SCRIPT)?));
         }

@@ -112,6 +112,6 @@ impl Draft {
         let created = format!("{:.9}", Timestamp::now());
         let record = serde_json::to_vec(&Record { diff, bytes, created, omitted })?;
         fs::write(self.0.join(RECORD_FILE), record)?;
-        Ok(Digest::of(&serde_json::to_vec(&(parent, diff))?))
+        Ok(Digest::of(&serde_json::to_vec(&(parent, diff, changes.root_owner()))?))
     }
 }

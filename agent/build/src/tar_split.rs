@@ -7,7 +7,7 @@ use std::ffi::OsString;
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::os::unix::ffi::OsStringExt;
-use std::path::{Path, PathBuf};
+use std::path::{Component, Path, PathBuf};
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -42,10 +42,8 @@ impl Entry {
 
 /// Writes the archive that `index` describes. The caller must check its digest.
 pub fn assemble(index: &Path, directory: &Path, output: &mut impl Write) -> io::Result<()> {
-    let lines = BufReader::new(MultiGzDecoder::new(File::open(index)?)).lines();
-
-    for line in lines {
-        let entry: Entry = serde_json::from_str(&line?)?;
+    for entry in entries(index)? {
+        let entry = entry?;
         if entry.kind == SEGMENT {
             output.write_all(&decode(&entry.payload.unwrap_or_default())?)?;
         } else if entry.size > 0 {
@@ -54,6 +52,23 @@ pub fn assemble(index: &Path, directory: &Path, output: &mut impl Write) -> io::
         }
     }
     Ok(())
+}
+
+/// Returns the path of each entry of the archive, without a leading `/` or `./`.
+pub fn paths(index: &Path) -> io::Result<Vec<PathBuf>> {
+    let mut paths = Vec::new();
+    for entry in entries(index)? {
+        let entry = entry?;
+        if entry.kind != SEGMENT {
+            paths.push(entry.path()?.components().filter(|it| *it != Component::CurDir).collect());
+        }
+    }
+    Ok(paths)
+}
+
+fn entries(index: &Path) -> io::Result<impl Iterator<Item = io::Result<Entry>>> {
+    let lines = BufReader::new(MultiGzDecoder::new(File::open(index)?)).lines();
+    Ok(lines.map(|line| Ok(serde_json::from_str(&line?)?)))
 }
 
 fn decode(text: &str) -> io::Result<Vec<u8>> {

@@ -125,8 +125,23 @@ fn push_base_images(fixture: &Fixture) -> Result<()> {
     let triggers = json!(["ARG WHO=base", "COPY --exclude=keys app /app", "RUN echo $WHO >>/who"]);
     hub.amend("library/triggers", "OnBuild", triggers)?;
 
+    push_layer_without_directories(fixture)?;
     hub.push_busybox("library/redis", "echo official >vendor", &[])?;
     hub.push_busybox("vendor/redis", "echo other >vendor", &[]).map(drop)
+}
+
+/// Bazel and Jib write such layers.
+fn push_layer_without_directories(fixture: &Fixture) -> Result<()> {
+    const NAME: &str = "library/implied";
+    fixture.hub.push_busybox(NAME, "", &[])?;
+
+    let image = fixture.hub.local_reference(NAME);
+    fixture.laptop.script(&format!(
+        "mkdir -p layer/tmp layer/home/app; touch layer/tmp/file layer/home/app/file
+        tar -cf layer.tar -C layer tmp/file home/app/file
+        umoci raw add-layer --image '{image}' layer.tar"
+    ))?;
+    fixture.hub.push(NAME).map(drop)
 }
 
 fn check(fixture: &Fixture, buildkit: &BuildKit, case: &Case<'_>) -> Result<()> {

@@ -3,8 +3,8 @@
 use std::collections::{BTreeSet, HashMap};
 use std::ffi::{OsStr, OsString};
 use std::fs::{self, File, Metadata};
-use std::io::{self, BufWriter, Write};
-use std::os::unix::ffi::OsStringExt;
+use std::io::{self, BufWriter, Read, Write};
+use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
@@ -12,7 +12,7 @@ use rustix::fs::{lgetxattr, major, minor};
 use tar::{EntryType, Header};
 
 use super::selection::Entry;
-use super::{Filter, Root, Selection};
+use super::{Filter, Ownership, Root, Selection};
 use crate::digest::{Digest, DigestWriter};
 use crate::overlay::opaque_attribute;
 
@@ -24,8 +24,10 @@ const OPAQUE_WHITEOUT: &str = ".wh..wh..opq";
 const CAPABILITY: &str = "security.capability";
 /// Enough for that attribute, and for the mark of an opaque directory.
 const ATTRIBUTE_BYTES_MAX: usize = 64;
-/// The length of the field for a link's target in a header.
-const LINK_BYTES_MAX: usize = 100;
+/// The length of the fields for a name and for a link's target in a header.
+const NAME_BYTES_MAX: usize = 100;
+/// The name of an entry that has a longer name or target of the next entry.
+const LONG_NAME: &[u8] = b"././@LongLink";
 const BUFFER_BYTES: usize = 256 << 10;
 
 pub struct Changes(Selection);
@@ -36,29 +38,46 @@ impl Changes {
         Selection::read(&root, Path::new("/"), &Filter::default()).map(Changes)
     }
 
-    pub fn has_hard_links(&self) -> bool {
-        self.entries().any(|entry| is_linked(&entry.metadata))
+    /// Returns the user and the group of the root directory, which no archive has.
+    pub fn root_owner(&self) -> (u32, u32) {
+        let Ownership { uid, gid, .. } = self.0.ownership();
+        (uid, gid)
     }
 
-    /// Returns the files of `base` that are among the changes only because they have got a further
-    /// name. BuildKit's layers have just that name, as a copy.
-    pub fn link_sources(&self, base: &Root) -> io::Result<BTreeSet<OsString>> {
-        let mut sources = BTreeSet::new();
+    /// Removes the files that equal those of `base`, as after a needless `chown`. Those with a
+    /// further name must stay for later steps, and are returned: BuildKit's layers omit them too.
+    pub fn drop_unchanged(&mut self, base: &Root) -> io::Result<BTreeSet<OsString>> {
+        let mut linked = BTreeSet::new();
+        let mut has_dropped = false;
 
-        for entry in self.entries().filter(|entry| is_linked(&entry.metadata)) {
-            let path = entry.path_in(&self.0.path);
-            let original = base.resolve_parent(&entry.relative)?;
-            let mut parents = entry.relative.ancestors().skip(1);
-
-            if original.symlink_metadata().is_ok_and(|old| has_same_status(&old, &entry.metadata))
-                && !parents.any(|parent| is_opaque(&self.0.path.join(parent)))
-                && attribute(&path, CAPABILITY) == attribute(&original, CAPABILITY)
-                && hash(&path)? == hash(&original)?
-            {
-                sources.insert(entry.relative.clone().into_os_string());
+        for entry in self.entries().filter(|entry| entry.metadata.is_file()) {
+            if !self.is_unchanged(entry, base)? {
+                continue;
+            }
+            if is_linked(&entry.metadata) {
+                linked.insert(entry.relative.clone().into_os_string());
+            } else {
+                remove_without_trace(&entry.path_in(&self.0.path))?;
+                has_dropped = true;
             }
         }
-        Ok(sources)
+
+        if has_dropped {
+            *self = Changes::read(&self.0.path)?;
+        }
+        Ok(linked)
+    }
+
+    fn is_unchanged(&self, entry: &Entry, base: &Root) -> io::Result<bool> {
+        let path = entry.path_in(&self.0.path);
+        // A directory that has replaced a link is opaque, so no file behind that link is read.
+        let original = entry.path_in(base.path());
+        let mut parents = entry.relative.ancestors().skip(1);
+
+        Ok(original.symlink_metadata().is_ok_and(|old| has_same_status(&old, &entry.metadata))
+            && !parents.any(|parent| is_opaque(&self.0.path.join(parent)))
+            && attribute(&path, CAPABILITY) == attribute(&original, CAPABILITY)
+            && hash(&path)? == hash(&original)?)
     }
 
     /// Writes the same bytes for as long as the files stay the same.
@@ -101,27 +120,22 @@ impl<W: Write> Archive<W> {
         }
 
         let mut header = header_of(metadata)?;
-        let mut extensions = Vec::new();
+        if kind.is_file()
+            && let Some(value) = attribute(path, CAPABILITY)
+        {
+            self.builder.append_pax_extensions([("SCHILY.xattr.security.capability", &*value)])?;
+        }
         if let Some(target) = self.link_target(name, path, metadata)? {
             let is_symbolic = kind.is_symlink();
             header.set_entry_type(if is_symbolic { EntryType::Symlink } else { EntryType::Link });
             header.set_size(0);
-            header.set_link_name_literal(&target[..target.len().min(LINK_BYTES_MAX)])?;
-            extensions.extend((target.len() > LINK_BYTES_MAX).then_some(("linkpath", target)));
-        }
-        if kind.is_file()
-            && let Some(value) = attribute(path, CAPABILITY)
-        {
-            extensions.push(("SCHILY.xattr.security.capability", value));
+            self.fill(&mut header.as_old_mut().linkname, EntryType::GNULongLink, &target)?;
         }
 
-        let extensions = extensions.iter().map(|(key, value)| (*key, value.as_slice()));
-        self.builder.append_pax_extensions(extensions)?;
         if header.entry_type().is_file() {
-            return self.builder.append_data(&mut header, name, File::open(path)?);
+            return self.append(header, name, File::open(path)?);
         }
-
-        self.builder.append_data(&mut header, name, io::empty())?;
+        self.append(header, name, io::empty())?;
         if kind.is_dir() && is_opaque(path) {
             self.add_whiteout(&name.join(OPAQUE_WHITEOUT))?;
         }
@@ -147,13 +161,44 @@ impl<W: Write> Archive<W> {
     }
 
     fn add_whiteout(&mut self, name: &Path) -> io::Result<()> {
-        let mut header = Header::new_gnu();
-        header.set_size(0);
-        header.set_mode(0);
-        header.set_uid(0);
-        header.set_gid(0);
-        self.builder.append_data(&mut header, name, io::empty())
+        self.append(bare_header(EntryType::Regular, 0), name, io::empty())
     }
+
+    fn append(&mut self, mut header: Header, name: &Path, content: impl Read) -> io::Result<()> {
+        let name = name.as_os_str().as_bytes();
+        self.fill(&mut header.as_old_mut().name, EntryType::GNULongName, name)?;
+        header.set_cksum();
+        self.builder.append(&header, content)
+    }
+
+    /// Writes `text` into a field, and into an entry of `kind` if it is longer. The library would
+    /// tidy the text, and needs some of it to be UTF-8.
+    fn fill(
+        &mut self,
+        field: &mut [u8; NAME_BYTES_MAX],
+        kind: EntryType,
+        text: &[u8],
+    ) -> io::Result<()> {
+        let length = text.len().min(NAME_BYTES_MAX);
+        field[..length].copy_from_slice(&text[..length]);
+        if length == text.len() {
+            return Ok(());
+        }
+
+        let text = [text, b"\0"].concat();
+        let header = bare_header(kind, text.len() as u64);
+        self.append(header, Path::new(OsStr::from_bytes(LONG_NAME)), text.as_slice())
+    }
+}
+
+fn bare_header(kind: EntryType, size: u64) -> Header {
+    let mut header = Header::new_gnu();
+    header.set_entry_type(kind);
+    header.set_size(size);
+    header.set_mode(0);
+    header.set_uid(0);
+    header.set_gid(0);
+    header
 }
 
 fn header_of(metadata: &Metadata) -> io::Result<Header> {
@@ -170,12 +215,21 @@ fn is_linked(metadata: &Metadata) -> bool {
     metadata.is_file() && metadata.nlink() > 1
 }
 
-fn is_opaque(directory: &Path) -> bool {
+/// Returns whether a directory of a layer hides the files of the layers below.
+pub fn is_opaque(directory: &Path) -> bool {
     attribute(directory, opaque_attribute()).is_some_and(|value| value == b"y")
 }
 
+/// Removes a file, and keeps the time of its directory, which caches of fonts and modules compare.
+fn remove_without_trace(path: &Path) -> io::Result<()> {
+    let directory = File::open(path.parent().unwrap_or(path))?;
+    let modified = directory.metadata()?.modified()?;
+    fs::remove_file(path)?;
+    directory.set_modified(modified)
+}
+
 fn has_same_status(first: &Metadata, second: &Metadata) -> bool {
-    let status = |it: &Metadata| (it.mode(), it.uid(), it.gid(), it.mtime(), it.mtime_nsec());
+    let status = |it: &Metadata| (it.mode(), it.uid(), it.gid(), it.len(), it.modified().ok());
     status(first) == status(second)
 }
 

@@ -150,6 +150,10 @@ fn copy_content(
     if metadata.file_type().is_fifo() {
         return Ok(mkfifo(to, stat::Mode::empty())?);
     }
+    // BuildKit leaves an empty file in the place of a socket.
+    if metadata.file_type().is_socket() {
+        return File::create_new(to).map(drop);
+    }
     if !metadata.is_file() {
         return Err(io::Error::new(ErrorKind::Unsupported, "an image cannot have a device"));
     }

@@ -51,17 +51,21 @@ pub(crate) async fn report_lack_of_room(disks: Arc<Disks>, images: Images, probl
         let Some(failed_at) = *failures.borrow_and_update() else { continue };
 
         measure_everything(&disks).await;
-        let store = images.clone();
-        let store = spawn_blocking(move || store.usage()).await.unwrap_or_default();
-        let advice = Occupancy::of(&disks, &file_system, store).to_string();
-        problems.set(ProblemKind::NoRoom, Some(advice));
+        let reported = occupancy(&disks, &images, &file_system).await;
+        problems.set(ProblemKind::NoRoom, Some(reported.to_string()));
 
-        let remedy = wait_for_remedy(&disks, &images, &file_system, failed_at);
+        let remedy = wait_for_remedy(&disks, &images, &file_system, failed_at, &reported);
         tokio::select! {
             _ = timeout(REPORT_TIME, remedy) => problems.set(ProblemKind::NoRoom, None),
             _ = failures.changed() => failures.mark_changed(),
         }
     }
+}
+
+async fn occupancy(disks: &Disks, images: &Images, file_system: &FileSystem) -> Occupancy {
+    let images = images.clone();
+    let store = spawn_blocking(move || images.usage()).await.unwrap_or_default();
+    Occupancy::of(disks, file_system, store)
 }
 
 /// Returns when the files of the failed work no longer distort the account.
@@ -80,6 +84,7 @@ async fn wait_for_remedy(
     images: &Images,
     file_system: &FileSystem,
     failed_at: Instant,
+    reported: &Occupancy,
 ) {
     let Ok(before) = Space::of(&file_system.path) else { return };
     let room_bytes = working_room(before.total.bytes);
@@ -89,10 +94,14 @@ async fn wait_for_remedy(
 
     loop {
         sleep(CHECK_INTERVAL).await;
+        // The failed build's files may also stay, and hide the space that a user has freed.
+        let lasting_bytes = occupancy(disks, images, file_system).await.lasting_bytes();
+        let has_deleted = reported.lasting_bytes().saturating_sub(lasting_bytes) >= room_bytes;
+
         let images = images.clone();
         let kept_at = spawn_blocking(move || images.kept_at()).await.unwrap_or_default();
         let has_room = Space::of(&file_system.path).is_ok_and(|now| now.free.bytes >= enough_bytes);
-        if has_room || kept_at > Some(failed_at) {
+        if has_deleted || has_room || kept_at > Some(failed_at) {
             return;
         }
     }

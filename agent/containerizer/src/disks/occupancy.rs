@@ -64,6 +64,13 @@ impl Occupancy {
         Occupancy { users, disk_bytes, reserve_bytes, mount_point: mount_point(file_system) }
     }
 
+    /// Returns the size of the data that only a user's command deletes.
+    pub(super) fn lasting_bytes(&self) -> u64 {
+        let lasting =
+            self.users.iter().filter(|it| matches!(it.0, User::Volumes | User::BuiltImages));
+        lasting.map(|(_, bytes)| bytes).sum()
+    }
+
     fn name_and_remedy(&self, user: User) -> (&'static str, String) {
         let see = |list: &str, remove: &str| format!("see `mezzo {list}`, and `mezzo {remove}`");
         match user {

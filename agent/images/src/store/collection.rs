@@ -31,25 +31,25 @@ impl ImageStore {
     /// configured `disk_headroom`. Errors are logged instead of returned.
     pub(crate) fn collect(&self, extra_bytes: u64) {
         let missing_bytes = || Ok(self.retention.missing_bytes(self.space()?, extra_bytes));
-        log_removal(self.free(missing_bytes, Recent::Keep, &self.kept.needed()));
+        log_removal(self.free(missing_bytes, Recent::Keep, &self.kept.needed(), &[]));
     }
 
     pub(crate) fn reclaim(&self, bytes: u64, recent: Recent) -> u64 {
         // Only the last resort takes the images of current definitions.
         let needed = if recent == Recent::Keep { self.kept.needed() } else { Vec::new() };
-        log_removal(self.free(|| Ok(bytes), recent, &needed))
+        log_removal(self.free(|| Ok(bytes), recent, &needed, &[]))
     }
 
-    /// Removes images that no current definition names, however recent. Returns the freed bytes.
+    /// Removes images that no current definition names, also recent ones. Returns the freed bytes.
     pub(super) fn reclaim_unneeded(&self, bytes: u64) -> u64 {
         // The next build or backup would assemble its image again.
         let mut needed = self.kept.needed();
         needed.extend(Builtin::ALL.map(Reference::of_builtin));
-        log_removal(self.free(|| Ok(bytes), Recent::Remove, &needed))
+        log_removal(self.free(|| Ok(bytes), Recent::KeepNewest, &needed, &[]))
     }
 
     pub(crate) fn prune(&self, excluded: &[Reference]) -> Result<PruneSummary, StoreError> {
-        self.free(|| Ok(u64::MAX), Recent::Remove, excluded)
+        self.free(|| Ok(u64::MAX), Recent::Remove, &[], excluded)
     }
 
     pub(crate) fn remove(&self, reference: &Reference) -> Result<(), RemoveError> {
@@ -91,10 +91,12 @@ impl ImageStore {
         }
     }
 
+    /// Only the limits on the number and the memory of images remove a `needed` image.
     fn free(
         &self,
         missing_bytes: impl Fn() -> Result<u64, StoreError>,
         recent: Recent,
+        needed: &[Reference],
         excluded: &[Reference],
     ) -> Result<PruneSummary, StoreError> {
         let _collecting = self.collecting.lock();
@@ -106,7 +108,7 @@ impl ImageStore {
         let missing_bytes = missing_bytes.saturating_sub(leftovers.bytes);
         let mut removal = Removal::new(self);
         removal.remove_largest_in_memory(excluded);
-        removal.remove_least_recently_used(missing_bytes, recent, excluded);
+        removal.remove_least_recently_used(missing_bytes, recent, needed, excluded);
         let removed = removal.finish()?;
         Ok(PruneSummary { images: removed.images, bytes: leftovers.bytes + removed.bytes })
     }

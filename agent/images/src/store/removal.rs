@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use mezzo_builds::EXPENDABLE_LEASE;
 use mezzo_store::Batch;
 use parking_lot::MutexGuard;
 
@@ -19,6 +20,8 @@ use crate::digest::Digest;
 use crate::image::ImageKey;
 use crate::reference::Reference;
 
+/// Time after which a scheduler has listed a new definition's image as needed.
+const LISTING_TIME: Duration = Duration::from_secs(EXPENDABLE_LEASE.as_secs() / 2);
 /// Time for which the blobs and layers of unfinished pulls are kept, so that a restarted task can
 /// resume its pull.
 const LEFTOVER_MICROS: u64 = 3600 * 1_000_000;
@@ -114,12 +117,13 @@ impl Removal<'_> {
         &mut self,
         excluded: &[Reference],
     ) -> impl Iterator<Item = (&ImageKey, &ImageEntry)> {
-        let excluded = self.store.excluded.iter().chain(excluded);
-        let excluded =
-            excluded.filter_map(|image| Some(self.index.find(image)?.content.key.clone()));
-        let excluded = Vec::from_iter(excluded);
+        let excluded = self.keys_of(self.store.excluded.iter().chain(excluded));
         let images = self.index.images.iter();
         images.filter(move |(key, entry)| !is_leased(&entry.content) && !excluded.contains(key))
+    }
+
+    fn keys_of<'r>(&mut self, images: impl Iterator<Item = &'r Reference>) -> Vec<ImageKey> {
+        images.filter_map(|image| Some(self.index.find(image)?.content.key.clone())).collect()
     }
 
     /// Removes the expired images and cached files, and then further ones until `missing_bytes` are
@@ -128,8 +132,10 @@ impl Removal<'_> {
         &mut self,
         missing_bytes: u64,
         recent: Recent,
+        needed: &[Reference],
         excluded: &[Reference],
     ) {
+        let needed = self.keys_of(needed.iter());
         let Index { images, files, .. } = &*self.index;
         let is_crowded = images.len() > IMAGES_MAX || files.len() > FILES_MAX;
         let is_due = |age, freed_bytes| match age {
@@ -138,10 +144,16 @@ impl Removal<'_> {
             Age::Old | Age::Recent => freed_bytes < missing_bytes,
         };
 
-        for (age, _, candidate) in self.candidates(excluded, |age| is_crowded || is_due(age, 0)) {
-            let is_due = is_due(age, self.removed.bytes);
+        let listed_micros = now_micros().saturating_sub(LISTING_TIME.as_micros() as u64);
+        let candidates = self.candidates(excluded, |age| is_crowded || is_due(age, 0));
+        for (age, last_used_micros, candidate) in candidates {
+            let is_spared = recent == Recent::KeepNewest && last_used_micros > listed_micros;
+            let is_due = !is_spared && is_due(age, self.removed.bytes);
             match candidate {
-                Candidate::Image(key) if is_due || self.index.images.len() > IMAGES_MAX => {
+                Candidate::Image(key)
+                    if (is_due && !needed.contains(&key))
+                        || self.index.images.len() > IMAGES_MAX =>
+                {
                     self.remove_image(&key);
                 }
                 Candidate::File(key) if is_due || self.index.files.len() > FILES_MAX => {

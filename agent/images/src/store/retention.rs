@@ -25,6 +25,8 @@ const EXPIRY_DELAY: Duration = Duration::from_secs(6 * 3600);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Recent {
     Keep,
+    /// Like `Remove`, but spare what may be newer than the schedulers' lists of needed images.
+    KeepNewest,
     /// Remove them if all other unused data is not enough.
     Remove,
 }

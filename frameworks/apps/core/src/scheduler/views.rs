@@ -131,7 +131,8 @@ impl Scheduler {
     /// Returns the images of the definitions that can start without a user's request.
     pub fn needed_images(&self) -> BTreeSet<String> {
         let apps = self.workloads.iter().flat_map(|workload| workload.releases().launchable());
-        apps.flat_map(|app| app.pinned_images()).collect()
+        let mounted = |app: &App| Vec::from_iter(app.volume_images().map(str::to_owned));
+        apps.flat_map(|app| [app.pinned_images(), mounted(app)].concat()).collect()
     }
 
     /// Returns whether no agent keeps a built image of this version of an app.
