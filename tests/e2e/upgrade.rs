@@ -1,11 +1,11 @@
 //! The suite `upgrade`: the procedures of `docs/operations/upgrades.md`, on clusters that the
 //! previous release has set up.
 //!
-//! - `release`: the two releases, and their installation on a machine
+//! - `release`: the releases, and their installation on a machine
 //! - `fixture`: six machines, and the checks that they still work
 //! - `workloads`: the apps, the jobs and the service that must keep running
 //! - `rolling`: the upgrade, one machine at a time
-//! - `compose`: the volumes of a Compose project
+//! - `compose`: the volumes of a Compose project from 0.2
 //! - `way_back`: the return to the previous release
 
 mod compose;

@@ -19,7 +19,7 @@
 //! - `verify`: runs the static checks.
 //! - `test`: runs the tests and the named suites.
 //! - `fresh`: runs the commands of the README on a minimal Debian.
-//! - `upgrade`: builds the previous release, and tests the upgrade from it.
+//! - `upgrade`: builds earlier releases, and tests the upgrade from them.
 //! - `nextest`: runs the test programs.
 //! - `vm`: runs tests on Debian's stock kernel, also for arm64.
 //! - `demo`: demonstrates a single-machine cluster.

@@ -1,11 +1,9 @@
-//! A Compose project of the previous release, whose volumes pass to the project, and whose network
-//! becomes isolated.
+//! A Compose project of 0.2, whose volumes pass to the project, and whose network becomes isolated.
 
 use std::fs;
 
 use anyhow::{Context, Result, ensure};
-use mezzo_tests_harness::{JoinedCluster, Machine, Registry, eventually, retry};
-use nix::sys::signal::{Signal, kill};
+use mezzo_tests_harness::{JoinedCluster, Machine, Registry, retry};
 
 use super::release::Release;
 use super::run;
@@ -36,16 +34,14 @@ volumes:
 /// The registry's format after the upgrade.
 #[derive(Clone, Copy)]
 enum Format {
-    /// Lets a master of the previous release join. It has no segments, so the services have no
-    /// network.
-    Previous,
+    /// The format of 0.2. It has no segments, so the services have no network.
+    Oldest,
     Newest,
 }
 
 struct Project {
     laptop: Machine,
     agent: Machine,
-    second_master: Option<Machine>,
     cluster: JoinedCluster,
     /// The command that applies the file.
     apply: String,
@@ -60,16 +56,10 @@ fn compose_project_keeps_its_data_and_is_isolated_by_force() -> Result<()> {
 }
 
 #[test]
-fn scheduler_of_previous_release_keeps_the_tasks_of_a_compose_project() -> Result<()> {
+fn compose_project_keeps_its_data_while_the_format_is_held_back() -> Result<()> {
     run_steps(
-        Format::Previous,
-        &[
-            Project::create,
-            Project::upgrade,
-            Project::refuse_network,
-            Project::apply_by_force,
-            Project::let_old_scheduler_lead,
-        ],
+        Format::Oldest,
+        &[Project::create, Project::upgrade, Project::refuse_network, Project::apply_by_force],
     )
 }
 
@@ -89,13 +79,13 @@ fn run_steps(format: Format, steps: &[fn(&mut Project) -> Result<()>]) -> Result
     let image = registry.push_busybox("busybox", "", &["--config.volume=/data"])?;
 
     let (environment, file_text) = match format {
-        Format::Previous => {
+        Format::Oldest => {
             (&[("MEZZO_MASTER_CLUSTER_FORMAT_MAX", "6")][..], FILE.replace("MODE", "none"))
         }
         Format::Newest => (&[][..], FILE.replace("  network_mode: MODE\n", "")),
     };
     let mut cluster =
-        JoinedCluster::init_with_program(&Release::Previous.program()?, &[], environment)?;
+        JoinedCluster::init_with_program(&Release::Oldest.program()?, &[], environment)?;
     let agent = cluster.add_agent()?;
     registry.serve_to(&agent)?;
     let laptop = cluster.add_user("ann", &["--role", "shop"])?;
@@ -103,7 +93,7 @@ fn run_steps(format: Format, steps: &[fn(&mut Project) -> Result<()>]) -> Result
     fs::write(&file, file_text.replace("IMAGE", &image))?;
 
     let apply = format!("app apply -f {} --wait --wait-timeout 60s", file.display());
-    let mut project = Project { laptop, agent, second_master: None, cluster, apply };
+    let mut project = Project { laptop, agent, cluster, apply };
     for step in steps {
         step(&mut project).with_context(|| {
             project.cluster.first.diagnosis([&project.cluster.first, &project.agent])
@@ -130,7 +120,8 @@ impl Project {
         self.wait_for_refusal("finish the upgrade")?;
         Release::Current.install(&mut self.agent)?;
 
-        self.wait_for_refusal("lose their files at cache:/data, db:/spool")?;
+        self.wait_for_refusal("lose their files at cache:/data")?;
+        self.wait_for_refusal("lose their files at db:/spool")?;
         ensure!(self.agent.inits() == tasks, "the upgrade has restarted a task");
         Ok(())
     }
@@ -202,34 +193,6 @@ impl Project {
         Ok(())
     }
 
-    /// The old scheduler finds tasks with views, and a volume without a task.
-    fn let_old_scheduler_lead(&mut self) -> Result<()> {
-        run(&self.laptop, "app scale queue 1 --wait")?;
-        let tasks = self.agent.inits();
-
-        let mut old_master = self.cluster.machine()?;
-        old_master.set_program(&Release::Previous.program()?);
-        old_master.start(&["cluster", "join", &self.cluster.token(&["master"])?])?;
-
-        let first = &self.cluster.first;
-        kill(first.pid("app-scheduler").context("found no scheduler")?, Signal::SIGSTOP)?;
-        eventually("the old scheduler to lead", || {
-            first.leading_scheduler().ok().filter(|ip| *ip == old_master.ip())
-        })?;
-        first.restart_daemon("app-scheduler", Signal::SIGKILL)?;
-
-        self.wait_for_status("3 held")?;
-        // The job shows that the scheduler has got offers with the volumes.
-        run(&self.cluster.first, "job create probe --wait -- true")?;
-        Release::Current.install(&mut old_master)?;
-        self.second_master = Some(old_master);
-
-        retry("the next apply", || run(&self.laptop, &self.apply))?;
-        let running = self.agent.inits();
-        ensure!(tasks.iter().all(|task| running.contains(task)), "{tasks:#?} became {running:#?}");
-        Ok(())
-    }
-
     /// The backup has services with their own volumes, but their tasks now have views of these
     /// volumes.
     fn upgrade_and_return(&mut self) -> Result<()> {
@@ -238,16 +201,16 @@ impl Project {
         self.upgrade()?;
         self.apply_by_force()?;
 
-        let previous = Release::Previous.program()?;
+        let oldest = Release::Oldest.program()?;
         let master = &mut self.cluster.first;
         let work_dir = master.master_work_dir();
         master.stop()?;
-        master.set_program(&previous);
+        master.set_program(&oldest);
         fs::remove_dir_all(&work_dir)?;
         run(master, &format!("log restore {backup} --work-dir {}", work_dir.display()))?;
         master.start_again()?;
 
-        self.laptop.set_program(&previous);
+        self.laptop.set_program(&oldest);
         self.wait_for_status("3 held")?;
         for service in ["cache", "db", "queue"] {
             self.wait_for_known_tasks(service)?;

@@ -1,4 +1,4 @@
-//! The two releases, and their installation on a machine.
+//! The releases, and their installation on a machine.
 
 use std::path::PathBuf;
 
@@ -7,6 +7,8 @@ use mezzo_tests_harness::{Machine, binary};
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Release {
+    /// 0.2, whose Compose services have their own volumes.
+    Oldest,
     Previous,
     Current,
 }
@@ -14,12 +16,14 @@ pub(super) enum Release {
 impl Release {
     /// Returns the path of `mezzo`.
     pub(super) fn program(self) -> Result<PathBuf> {
-        match self {
-            Self::Previous => std::env::var_os("MEZZO_PREVIOUS")
-                .map(PathBuf::from)
-                .context("MEZZO_PREVIOUS is not set; run `cargo xtask test --suite upgrade`"),
-            Self::Current => binary("mezzo"),
-        }
+        let variable = match self {
+            Self::Oldest => "MEZZO_OLDEST",
+            Self::Previous => "MEZZO_PREVIOUS",
+            Self::Current => return binary("mezzo"),
+        };
+        std::env::var_os(variable).map(PathBuf::from).with_context(|| {
+            format!("{variable} is not set; run `cargo xtask test --suite upgrade`")
+        })
     }
 
     /// Restarts the daemons of a machine with this release.

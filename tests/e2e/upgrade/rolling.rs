@@ -2,7 +2,7 @@
 
 use std::net::Ipv4Addr;
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use mezzo_tests_harness::retry;
 
 use super::fixture::Fixture;
@@ -14,13 +14,9 @@ use crate::shop::machines::Machines;
 fn upgrade_restarts_no_task_and_fails_no_request() -> Result<()> {
     Fixture::with_workloads(|fixture| {
         fixture.deploy(begin_updates)?;
-        check_new_flags_are_refused(fixture)?;
         upgrade_masters(fixture)?;
         fixture.machines.laptop.set_program(&Release::Current.program()?);
-        wait_for_release_warning(fixture, true)?;
-
         upgrade_agents(fixture)?;
-        wait_for_release_warning(fixture, false)?;
 
         // The current release must be able to change the workloads that it has taken over.
         fixture.deploy(finish_updates)?;
@@ -45,19 +41,6 @@ fn begin_updates(Machines { laptop, .. }: &Machines) -> Result<()> {
 fn finish_updates(Machines { laptop, .. }: &Machines) -> Result<()> {
     run(laptop, "app promote canary --wait")?;
     run(laptop, "app rollback slow --wait").map(drop)
-}
-
-/// The previous scheduler would stop all runs, or start a run without its variables.
-fn check_new_flags_are_refused(fixture: &mut Fixture) -> Result<()> {
-    let laptop = &mut fixture.machines.laptop;
-    laptop.set_program(&Release::Current.program()?);
-    for [command, flag] in [["stop", "--run=2"], ["run", "--env=A=1"]] {
-        let error = laptop.error_of(&["job", command, "batch", flag])?;
-        ensure!(error.contains("older than Mezzo 0.3"), "{error}");
-    }
-
-    laptop.set_program(&Release::Previous.program()?);
-    Ok(())
 }
 
 fn upgrade_masters(fixture: &mut Fixture) -> Result<()> {
@@ -94,12 +77,4 @@ fn upgrade_agents(fixture: &mut Fixture) -> Result<()> {
         fixture.check()?;
     }
     visitors.check_no_failure()
-}
-
-fn wait_for_release_warning(fixture: &Fixture, is_expected: bool) -> Result<()> {
-    retry("the status to reflect the agents' release", || {
-        let status = run(fixture.machines.operator(), "status")?;
-        ensure!(status.contains("finish the upgrade") == is_expected, "{status}");
-        Ok(())
-    })
 }

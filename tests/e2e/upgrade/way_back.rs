@@ -62,6 +62,31 @@ fn agent_returns_through_a_reset_and_its_app_moves() -> Result<()> {
     run(&cluster.first, &format!("job create probe {flags} -- true")).map(drop)
 }
 
+#[test]
+fn previous_scheduler_cannot_lead_on_migrated_records() -> Result<()> {
+    let mut cluster = JoinedCluster::init_with_program(&Release::Previous.program()?, &[], &[])?;
+    let agent = cluster.add_agent()?;
+    let master = &mut cluster.first;
+    retry("the scheduler", || run(master, "app create nap --wait -- exec sleep 1d"))?;
+    let tasks = agent.inits();
+    Release::Current.install(master)?;
+    retry("the migration", || run(master, "app create later --instances 0 --wait -- true"))?;
+
+    master.stop()?;
+    master.set_program(&Release::Previous.program()?);
+    master.launch_again()?;
+    eventually("the refusal", || master.log().contains("'framework:format'").then_some(()))
+        .with_context(|| master.log())?;
+
+    master.kill();
+    master.set_program(&Release::Current.program()?);
+    master.start_again()?;
+    retry("the records", || run(master, "app show later"))?;
+    run(master, "exec nap -- true")?;
+    ensure!(agent.inits() == tasks, "{tasks:#?} became {:#?}", agent.inits());
+    Ok(())
+}
+
 /// Uses the opposite of the documented order, which must work too. The laptop keeps its release.
 fn upgrade_agents_then_masters(fixture: &mut Fixture) -> Result<()> {
     for agent in &mut fixture.machines.agents {
