@@ -19,7 +19,8 @@ const OLDEST: &str = "728620442cc7e40106cfe183e5dd3a9558e3ec25";
 /// # Errors
 /// When this clone lacks a commit, or a build fails.
 pub fn prepare() -> Result<()> {
-    [PREVIOUS, OLDEST].into_iter().try_for_each(prepare_release)
+    prepare_release(PREVIOUS)?;
+    prepare_release(OLDEST)
 }
 
 fn prepare_release(commit: &str) -> Result<()> {

@@ -43,7 +43,7 @@ pub(crate) async fn check(
     }
 
     // The master has not checked that the caller may act as a user of the machine.
-    let user = user.filter(|_| request.has_user_namespace());
+    let user = if request.has_user_namespace() { user } else { None };
     blocking::spawn(move || {
         check_machine(&shared, &role, &launch, &request)?;
         check_mounts(&shared, &request, user.as_ref())

@@ -32,7 +32,7 @@ pub fn answer(cluster: &Cluster, check: &LaunchCheck) -> Option<String> {
 pub fn answer_stop(cluster: &Cluster, registry: &Registry, check: &StopCheck) -> StopAnswer {
     let launch = LaunchCheck { app: check.app.clone(), agent: check.agent.clone() };
     let details = ImageDetails { volumes: registry.volumes.clone(), ..ImageDetails::default() };
-    let image = check.app.image().filter(|_| check.needs_image && !registry.is_down);
+    let image = if check.needs_image && !registry.is_down { check.app.image() } else { None };
 
     StopAnswer {
         refusal: answer(cluster, &launch),
