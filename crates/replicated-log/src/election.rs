@@ -67,9 +67,11 @@ impl Election {
         self.timeouts_without_leader
     }
 
-    /// Records that the group has a leader, which may be this node.
+    /// Records that the group has a leader, which may be this node. A leader does not tick this
+    /// timer, so its early campaign would otherwise begin when it hands over.
     pub fn note_leader(&mut self) {
         self.timeouts_without_leader = 0;
+        self.early_campaign_ticks = None;
     }
 
     /// Records that the election timeout has expired, and chooses a new random timeout.
@@ -131,6 +133,16 @@ mod tests {
         let drawn = timeouts(1, 1);
         assert!(drawn.iter().all(|ticks| (10..20).contains(ticks)), "{drawn:?}");
         assert!((10..20).all(|ticks| drawn.contains(&ticks)), "{drawn:?}");
+    }
+
+    #[test]
+    fn winner_does_not_campaign_against_its_successor() {
+        let mut election = Election::new(1, 1, 10);
+        election.schedule_early_campaign(1);
+
+        election.note_leader();
+
+        assert!(!election.tick(0, false));
     }
 
     #[test]
