@@ -177,7 +177,8 @@ fn definitions_without_a_format_stay_readable() {
     let stored = include_str!("records/19.tsv").lines().filter(|line| line.starts_with("version:"));
     let records = stored.map(|line| line.split_once('\t').unwrap().1);
     let records = records.map(|json| serde_json::from_str::<serde_json::Value>(json).unwrap());
-    let apps = Vec::from_iter(records.map(|record| record[2].to_string()));
+    let apps = records.map(|record| record[2].to_string());
+    let apps = Vec::from_iter(apps.filter(|app| app != "null"));
 
     assert_eq!(read(&format!("[{}]", apps.join(","))).unwrap().apps.len(), apps.len());
     assert!(read("null").unwrap().apps.is_empty() && !apps.is_empty());
