@@ -53,7 +53,7 @@ pub struct Cache {
     directory: PathBuf,
     bytes_max: u64,
     boot_id: String,
-    /// The time of use for all entries of this build, so that none is older than its children.
+    /// The time of use for this build's entries, so that no entry is older than its children.
     opened: SystemTime,
     /// The locks of these entries, by their inodes.
     used: Mutex<BTreeMap<u64, File>>,
@@ -69,7 +69,7 @@ struct Entry {
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum EntryKind {
-    /// Of the steps of one build, the last step is the least likely to be needed again.
+    /// The last step of a build is the least likely to be needed again, so it goes first.
     Step {
         created: Reverse<Option<String>>,
     },

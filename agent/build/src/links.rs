@@ -19,7 +19,7 @@ impl Links {
         fs::read_link(self.0.join(name.hex())).ok()?.file_name()?.to_str()?.parse().ok()
     }
 
-    /// Of concurrent builds, any can win.
+    /// If several builds set the same name at once, the link keeps one of their targets.
     pub fn set(&self, name: Digest, target: &Path) -> io::Result<()> {
         let link = self.0.join(name.hex());
         fs::create_dir_all(&self.0)?;

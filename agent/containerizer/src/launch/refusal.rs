@@ -20,7 +20,7 @@ use crate::visibility::private_paths;
 use crate::volumes::{Creation, HostPathError};
 use crate::{ContainerizerConfig, blocking};
 
-/// The user `nobody`, who sees only what every task could find out.
+/// The user `nobody`. A check as this user reveals only facts that every task could find out.
 const STRANGER: FileAccess<'_> = FileAccess { uid: 65_534, gid: 65_534, groups: &[] };
 
 /// Runs those checks of a launch that need no sandbox.

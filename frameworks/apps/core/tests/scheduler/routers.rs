@@ -32,7 +32,7 @@ pub struct Router {
     pub lacks_index: bool,
     pub is_database_down: bool,
     pub is_silent: bool,
-    /// If set, the visitors come one by one, with this many seconds between their requests.
+    /// The pause between two visitors, who then come one by one.
     pub pause_seconds: Option<u64>,
     /// The releases that had backends at the last tick.
     pub served: [Option<Timestamp>; 2],
