@@ -20,6 +20,6 @@ pub(super) fn under_root(cgroups_root: &str) -> Result<Owners, Failure> {
         ["", REVOCABLE_SUFFIX].map(|suffix| v2.mount_point.join([cgroups_root, suffix].concat()));
 
     let sudo_user = env::var("SUDO_UID").ok().and_then(|uid| uid.parse().ok());
-    Owners::without_tasks(sudo_user, roots.into())
+    Owners::without_tasks(sudo_user, v2.mount_point.clone(), roots.into())
         .map_err(|error| Failure::from_error(PROBLEM, &error).hint(HINT))
 }
