@@ -36,6 +36,7 @@ mod rules;
 pub(crate) mod scheduler;
 mod services;
 mod shell;
+mod successors;
 mod traffic;
 mod trainer;
 mod users;
@@ -335,6 +336,7 @@ fn settle(
         world.step();
     }
 
+    successors::UsedVolumes::note(world);
     let Some(evictions) = evictions else { return };
     if let Err(failure) = evictions.check_jobs(world).and_then(|()| rules::check_waits(world)) {
         world.monitor.fail(failure.name, failure.detail);

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use mezzo_apps_core::{InstanceId, QuotaUsage, Quotas};
+use mezzo_apps_core::{Instance, InstanceId, QuotaUsage, Quotas, Scheduler};
 use mezzo_apps_model::PathId;
 use mezzo_proto::storage::v1::agent_record::State;
 use mezzo_proto::v1;
@@ -30,11 +30,19 @@ pub(super) struct Machine<'a> {
 }
 
 pub(super) struct Task {
+    pub(super) id: String,
     /// The root for the task of a service, whose `role` is empty.
     pub(super) app: PathId,
     pub(super) role: String,
     /// The unreserved CPUs. The CPUs of a task with a volume count as a reservation.
     pub(super) cpus: i64,
+}
+
+impl Task {
+    /// Returns the instance for which the scheduler has this task on record.
+    pub(super) fn instance<'a>(&self, scheduler: &'a Scheduler) -> Option<&'a Instance> {
+        scheduler.instances(&self.app).find(|instance| instance.task_id().as_str() == self.id)
+    }
 }
 
 pub(super) fn thousandths(cpus: f64) -> i64 {
@@ -166,7 +174,8 @@ impl<'a> Machine<'a> {
             // A service uses unreserved CPUs for a second hook, or if its reservation is too small.
             let app = InstanceId::parse(&container.key.1).map_or_else(PathId::root, |id| id.app);
             let role = app.as_str().split('/').nth(1)?.to_owned();
-            tasks.push(Task { app, role, cpus: cpus_of(&container.resources.unreserved()) });
+            let cpus = cpus_of(&container.resources.unreserved());
+            tasks.push(Task { id: container.key.1.clone(), app, role, cpus });
         }
 
         Some(Machine {

@@ -12,12 +12,12 @@ use mezzo_apps_core::{Goal, Scheduler, VolumeStanding};
 use mezzo_apps_model::api::VolumeState;
 use mezzo_apps_model::{App, PathId};
 use mezzo_proto::internal::v1::master_to_agent::Message as ToAgent;
-use mezzo_proto::storage::v1::agent_record::State;
 use mezzo_proto::v1::TaskState;
 
 use super::capacity::{Capacity, Machine, thousandths};
 use super::definitions::{BATCH, GUARANTEED, OVERSIZED_MB, is_crashing};
 use super::scheduler::now;
+use super::successors;
 use crate::invariants::Failure;
 use crate::network::ConnId;
 use crate::world::{SimEvent, World};
@@ -26,21 +26,13 @@ use crate::world::{SimEvent, World};
 pub(super) fn check_guarantees(world: &World) -> Result<(), Failure> {
     let Some(scheduler) = world.app_scheduler() else { return Ok(()) };
     let capacity = Capacity::new(world);
-    // After a restore, a missing agent may have the volumes that an app lacks, or newer ones.
-    let registry = &world.log.registry;
-    let may_find_volumes = registry.counters.restored_revision > 0
-        && registry.agents.values().any(|agent| agent.state() == State::Unreachable);
 
     for app in
         scheduler.catalog().apps(&PathId::root()).filter(|app| needs_only_cpus(scheduler, app))
     {
-        if may_find_volumes && (app.is_resident() || app.has_mounts()) {
-            continue;
-        }
-
         for machine in capacity.machines.iter().filter(|machine| machine.is_open) {
-            let may_start = has_idle_volume(scheduler, app, machine)
-                || wants_new_instance(scheduler, &capacity, app, machine)
+            let may_start = has_idle_volume(world, scheduler, app, machine)
+                || wants_new_instance(world, scheduler, &capacity, app, machine)
                     && !may_meet_unknown_writer(scheduler, app, machine)
                     && is_entitled(&capacity, app, machine);
             if may_start {
@@ -62,28 +54,35 @@ pub(super) fn check_guarantees(world: &World) -> Result<(), Failure> {
 /// Returns whether only a lack of CPUs may keep the app from having its `instances`.
 fn needs_only_cpus(scheduler: &Scheduler, app: &App) -> bool {
     let has_fixed_count = app.mezzo.job.is_none() && app.mezzo.autoscale.is_none();
-    let runs_alone = app.is_single_instance() || app.is_sole_writer();
     let is_contested = scheduler
         .volumes(&app.id)
         .iter()
         .any(|own| !own.of_project && own.state == VolumeState::Contested);
-    let may_wait =
-        scheduler.is_held(&app.id) || is_contested || !app.dependencies.is_empty() || runs_alone;
+    let may_wait = scheduler.is_held(&app.id)
+        || is_contested
+        || !app.dependencies.is_empty()
+        || runs_alone(app);
     has_fixed_count && !may_wait && app.mem < OVERSIZED_MB && !is_crashing(app)
 }
 
+/// Returns whether an instance of the app must end before its successor starts.
+fn runs_alone(app: &App) -> bool {
+    app.is_single_instance() || app.is_sole_writer()
+}
+
 /// Returns whether an instance that should run has its volume on the machine, but no task.
-fn has_idle_volume(scheduler: &Scheduler, app: &App, machine: &Machine) -> bool {
+fn has_idle_volume(world: &World, scheduler: &Scheduler, app: &App, machine: &Machine) -> bool {
     let volumes = machine.total.persistent_volumes();
     let exists = |id: &String| volumes.iter().any(|volume| volume.persistence_id() == Some(id));
     scheduler.reservations(&app.id).any(|instance| {
         instance.goal == Goal::Running
             && instance.agent.id == machine.id
-            && instance.volumes.iter().all(exists)
+            && instance.volumes.iter().all(|id| exists(id) && !successors::may_exist(world, id))
     })
 }
 
 fn wants_new_instance(
+    world: &World,
     scheduler: &Scheduler,
     capacity: &Capacity,
     app: &App,
@@ -95,7 +94,10 @@ fn wants_new_instance(
     }
 
     if app.has_mounts() {
-        return machine.task_count(&app.id) < instances_at_home(scheduler, app, machine);
+        return machine.task_count(&app.id) < instances_at_home(world, scheduler, app, machine);
+    }
+    if app.is_resident() && successors::lacks_agents(world) {
+        return false;
     }
 
     let is_allowed = app.constraints.iter().all(|constraint| match constraint.get(2) {
@@ -110,20 +112,21 @@ fn wants_new_instance(
     is_allowed && count < app.instances as usize
 }
 
-/// Returns whether the app writes volumes on a machine on which a held app of its project runs. A
-/// task that the backup lacks may write the same volumes.
+/// Returns whether the machine has a task that the scheduler's records lack, and that may write the
+/// app's volumes.
 fn may_meet_unknown_writer(scheduler: &Scheduler, app: &App, machine: &Machine) -> bool {
-    let is_held_sibling = |id: &PathId| id.parent() == app.id.parent() && scheduler.is_held(id);
-    app.writes_mounts() && machine.tasks.iter().any(|task| is_held_sibling(&task.app))
+    let mut strays = machine.tasks.iter().filter(|task| task.instance(scheduler).is_none());
+    app.writes_mounts() && strays.any(|task| task.app.parent() == app.id.parent())
 }
 
 /// Returns the number of the app's instances that can mount their volumes on the machine.
-fn instances_at_home(scheduler: &Scheduler, app: &App, machine: &Machine) -> usize {
+fn instances_at_home(world: &World, scheduler: &Scheduler, app: &App, machine: &Machine) -> usize {
     let exists = |id| machine.total.iter().any(|resource| resource.persistence_id() == Some(id));
     let volumes = scheduler.project_volumes(&app.volume_project());
     let present = volumes
         .filter(|volume| volume.standing == VolumeStanding::Current && exists(volume.id.as_str()));
-    let keys = present.map(|volume| volume.key.clone()).collect();
+    let usable = present.filter(|volume| !successors::may_exist(world, volume.id.as_str()));
+    let keys = usable.map(|volume| volume.key.clone()).collect();
     let at_home = (0..app.instances).filter(|index| app.volume_keys(*index).is_subset(&keys));
 
     // A task under the machine's former agent id keeps its volumes until an operator gives it up.
@@ -218,7 +221,9 @@ fn has_claimant(world: &World) -> bool {
     scheduler.catalog().apps(&PathId::root()).any(|app| {
         // An app that stops before it moves first waits for room, outside the queue.
         let mut closed = capacity.machines.iter().filter(|machine| !machine.is_open);
-        let must_move = closed.any(|machine| machine.task_count(&app.id) > 0);
+        let must_move = runs_alone(app)
+            && !app.has_local_volumes()
+            && closed.any(|machine| machine.task_count(&app.id) > 0);
         let is_waiting = queued.contains(&&app.id)
             || must_move
             || app.mezzo.instances.is_some()

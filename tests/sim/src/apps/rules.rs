@@ -19,6 +19,7 @@ use self::releases::Releases;
 pub(super) use self::values::check_values;
 pub(super) use self::waits::check_waits;
 use super::scheduler::Scheduler;
+use super::successors::UsedVolumes;
 use crate::fact::operations_of;
 use crate::invariants::Failure;
 use crate::world::World;
@@ -37,6 +38,7 @@ pub(crate) struct Rules {
     pub(super) holds: Holds,
     pub(super) releases: Releases,
     pub(super) gate: Gate,
+    pub(super) used_volumes: UsedVolumes,
     /// Number of tasks that the schedulers have launched.
     pub(super) launches: u64,
 }
