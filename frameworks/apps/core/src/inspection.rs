@@ -4,7 +4,7 @@
 //! 2. Their agents examine the volumes. A change or a doubt ends the inspection of an app, and of
 //!    the apps that share its volumes. Nothing has been stopped so far.
 //! 3. The new tasks that still run are stopped, because they could write after the answer. A ready
-//!    task stops only if its agent would start the old release.
+//!    task stops only if its agent has the old release's images, and would start it.
 //! 4. The agents examine those volumes again.
 //!
 //! An inspection is not stored. The next leader sees the same failure, and inspects again.
@@ -13,10 +13,11 @@ mod findings;
 mod writer;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use mezzo_apps_model::project::ReleaseId;
-use mezzo_apps_model::{PathId, Timestamp};
+use mezzo_apps_model::{App, PathId, Timestamp};
 use mezzo_proto::v1::agent::VolumeChanges;
 use mezzo_types::AgentId;
 
@@ -26,7 +27,7 @@ pub(crate) use self::writer::Writer;
 use crate::context::Context;
 use crate::timers::Timer;
 use crate::workloads::Workloads;
-use crate::{Effect, Examination, LaunchCheck};
+use crate::{Effect, Examination, LaunchCheck, Pull};
 
 /// Time for the answers of one round, and for a stop beyond its grace period. An agent examines a
 /// volume for at most 20 s.
@@ -196,9 +197,14 @@ impl Inspection {
     /// Asks the agents of the running writers. Returns true once all of them have answered.
     fn collect_consents(&mut self, workloads: &Workloads, cx: &mut Context) -> bool {
         for id in &self.running {
-            for check in self.writers[id].launch_checks(workloads) {
-                self.consents.entry((id.clone(), check.agent.clone())).or_insert_with(|| {
-                    cx.ask(Effect::CheckLaunch(check));
+            for (instance, earlier) in self.writers[id].replacements(workloads) {
+                let agent = &instance.agent.id;
+                self.consents.entry((id.clone(), agent.clone())).or_insert_with(|| {
+                    if Pull::is_needed(earlier, agent, instance) {
+                        Pull::start(earlier, agent, cx);
+                    } else {
+                        check_launch(earlier, agent, cx);
+                    }
                     None
                 });
             }
@@ -206,12 +212,24 @@ impl Inspection {
         self.consents.values().all(Option::is_some)
     }
 
+    pub fn pulled(&mut self, Pull { app, agent, .. }: &Pull, has_images: bool, cx: &mut Context) {
+        match self.consent(app, agent) {
+            Some(None) if has_images => check_launch(app, agent, cx),
+            Some(consent @ None) => *consent = Some(false),
+            _ => {}
+        }
+    }
+
     pub fn launch_checked(&mut self, check: &LaunchCheck, has_agreed: bool) {
-        let is_asked = self.writers.get(&check.app.id).is_some_and(|it| it.returns_to(&check.app));
-        let key = (check.app.id.clone(), check.agent.clone());
-        if is_asked && let Some(consent) = self.consents.get_mut(&key) {
+        if let Some(consent) = self.consent(&check.app, &check.agent) {
             *consent = Some(has_agreed);
         }
+    }
+
+    /// Returns the answer of `agent`, if this inspection has asked it about `app`.
+    fn consent(&mut self, app: &App, agent: &AgentId) -> Option<&mut Option<bool>> {
+        self.writers.get(&app.id).filter(|writer| writer.returns_to(app))?;
+        self.consents.get_mut(&(app.id.clone(), agent.clone()))
     }
 
     /// Takes the answer of an agent; `None` if the call has failed.
@@ -320,6 +338,10 @@ impl Inspection {
         cx.set_timer(Timer::Inspection(self.failed.app.clone()), Some(delay));
         Step::Wait
     }
+}
+
+fn check_launch(app: &Arc<App>, agent: &AgentId, cx: &mut Context) {
+    cx.ask(Effect::CheckLaunch(LaunchCheck { app: app.clone(), agent: agent.clone() }));
 }
 
 /// Returns the writers that share volumes with any of `origins`, also through other writers, each

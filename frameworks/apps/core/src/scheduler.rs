@@ -217,6 +217,9 @@ impl Scheduler {
                 if result.is_err() {
                     self.cx.images.note_failed_pull(now, &pull.app);
                 }
+                for inspection in &mut self.inspections {
+                    inspection.pulled(&pull, result.is_ok(), &mut self.cx);
+                }
                 self.workloads
                     .change(&pull.app.id, |workload| workload.pulled(&pull, result, &mut self.cx));
             }

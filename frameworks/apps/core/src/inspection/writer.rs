@@ -8,10 +8,10 @@ use mezzo_apps_model::{App, PathId, Timestamp};
 use mezzo_types::AgentId;
 
 use super::Obstacle;
+use crate::Instance;
 use crate::context::Context;
 use crate::workload::{Workload, min_healthy_in_update};
 use crate::workloads::Workloads;
-use crate::{Instance, LaunchCheck};
 
 pub(crate) struct Writer {
     newest: Arc<App>,
@@ -115,13 +115,13 @@ impl Writer {
         !self.live_instances(workloads).iter().any(is_needed)
     }
 
-    /// Returns the question for the agent of each ready instance.
-    pub(super) fn launch_checks(&self, workloads: &Workloads) -> Vec<LaunchCheck> {
+    /// Returns each ready instance, with the release that would replace it.
+    pub(super) fn replacements<'a>(
+        &'a self,
+        workloads: &'a Workloads,
+    ) -> impl Iterator<Item = (&'a Instance, &'a Arc<App>)> {
         let ready = self.live_instances(workloads).into_iter().filter(|it| it.is_ready());
-        let checks = ready.filter_map(|instance| {
-            Some(LaunchCheck { app: self.earlier.clone()?, agent: instance.agent.id.clone() })
-        });
-        checks.collect()
+        ready.filter_map(|instance| Some((instance, self.earlier.as_ref()?)))
     }
 
     pub(super) fn returns_to(&self, app: &App) -> bool {

@@ -23,6 +23,25 @@ pub(super) enum MissingImage {
     Failed(String),
 }
 
+impl Pull {
+    /// Returns whether `agent` may lack the images with which `app` replaces `old`.
+    pub(crate) fn is_needed(app: &App, agent: &AgentId, old: &Instance) -> bool {
+        let images = app.pulled_images();
+        let is_stored = old.agent.id == *agent
+            && images == old.app.pulled_images()
+            && images.values().all(|image| image.cached != Some(false));
+        !images.is_empty() && !is_stored
+    }
+
+    pub(crate) fn start(app: &Arc<App>, agent: &AgentId, cx: &mut Context) {
+        let mut images = Vec::from_iter(app.pulled_images().into_values());
+        for image in &mut images {
+            cx.images.view().add_holders(image);
+        }
+        cx.ask(Effect::Pull(Pull { app: app.clone(), agent: agent.clone(), images }));
+    }
+}
+
 /// The state of each download, by agent and release.
 #[derive(Default)]
 pub(super) struct Pulls(BTreeMap<(AgentId, Timestamp), Result<(), MissingImage>>);
@@ -37,20 +56,12 @@ impl Pulls {
         old: &Instance,
         cx: &mut Context,
     ) -> Result<(), MissingImage> {
-        let images = app.pulled_images();
-        let is_stored = old.agent.id == *agent
-            && images == old.app.pulled_images()
-            && images.values().all(|image| image.cached != Some(false));
-        if images.is_empty() || is_stored {
+        if !Pull::is_needed(app, agent, old) {
             return Ok(());
         }
 
         let state = self.0.entry((agent.clone(), app.config_version())).or_insert_with(|| {
-            let mut images = Vec::from_iter(images.into_values());
-            for image in &mut images {
-                cx.images.view().add_holders(image);
-            }
-            cx.ask(Effect::Pull(Pull { app: app.clone(), agent: agent.clone(), images }));
+            Pull::start(app, agent, cx);
             Err(MissingImage::Downloading)
         });
         state.clone()

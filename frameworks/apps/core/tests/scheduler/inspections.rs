@@ -6,6 +6,7 @@ use mezzo_proto::v1::TaskState;
 use serde_json::{Value, json};
 
 use crate::cluster::ClusterExt;
+use crate::images::with_image;
 use crate::projects::{after, file, migration, release, service};
 use crate::world::{World, by_ann, id, with_volume};
 
@@ -145,6 +146,25 @@ fn working_writer_is_not_stopped_if_its_agent_would_refuse_the_old_release() {
         world.run(90.0);
 
         assert_eq!(world.ids(WEB) == tasks, refusal.is_some(), "{}", world.explain(WEB));
+    }
+}
+
+#[test]
+fn working_writer_is_not_stopped_if_its_agent_cannot_get_the_old_image() {
+    for is_down in [false, true] {
+        let shop =
+            |code, worker| [with_image(web(code, "never"), code), user("worker", worker, "never")];
+        let mut world = after(&[&shop("v1", "v1")]);
+        world.request(file(&world, &shop("v2", "sick")), by_ann(Source::File), true).unwrap();
+        world.run(15.0);
+        assert_eq!(world.commands(WEB), ["v2"]);
+
+        world.registry.empty_stores();
+        world.registry.is_down = is_down;
+        let tasks = world.ids(WEB);
+        world.run(90.0);
+
+        assert_eq!(world.ids(WEB) == tasks, is_down, "{}", world.explain(WEB));
     }
 }
 

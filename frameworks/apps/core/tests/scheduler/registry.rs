@@ -30,6 +30,10 @@ impl Registry {
         *self.pushes.entry(tag.to_owned()).or_default() += 1;
     }
 
+    pub fn empty_stores(&mut self) {
+        self.stores.clear();
+    }
+
     pub fn answer(&self, question: &ImageQuestion) -> FoundImage {
         match self.resolve(&question.name) {
             FoundImage::Digest(_) if question.inspects => FoundImage::Details(ImageDetails {
