@@ -3,7 +3,7 @@
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use mezzo_apps_model::{PathId, Timestamp};
 use mezzo_authorization::{Grant, GrantError, PermissionSet};
-use mezzo_enrollment::{Client, Purpose, User};
+use mezzo_enrollment::{Client, EnrollmentError, Purpose, User};
 use mezzo_harms::{Harm, HarmKind, name_list};
 use serde::Serialize;
 
@@ -175,9 +175,9 @@ pub(crate) async fn users(global: &Global, command: UsersCommand) -> Result<(), 
             output::print(global.output, &rows)
         }
         UsersCommand::Rm { name, force } => {
-            while global.consent.obtain(&ci_harms(&client, &name).await?, force).await? {}
             let targets = targets_added_by(global, &name).await;
-            client.remove_user(&name).await?;
+            let remove = async |accepted| client.remove_user(&name, accepted).await;
+            change_with_consent(global, &name, Some(force), remove).await?;
 
             note(&format!("user {name} is removed and locked out"));
             match targets.map(name_list) {
@@ -202,31 +202,27 @@ pub(crate) async fn users(global: &Global, command: UsersCommand) -> Result<(), 
     }
 }
 
-/// Names the CI logins that end with `user`.
-async fn ci_harms(client: &Client, user: &str) -> Result<Vec<Harm>, Failure> {
-    let owned = client.logins().await?.into_iter().filter(|login| login.owner == user);
-    let harm = name_list(owned.filter_map(|login| login.name)).map(|names| {
-        Harm::new(HarmKind::LostProtection, user, format!("the CI logins of {user} end: {names}"))
-            .remedy("first replace them with `mezzo logins create`")
-            .implied_by_force()
-    });
-    Ok(Vec::from_iter(harm))
-}
+/// Repeats a change of `user` once its harm is accepted. `force` is `None` in a command without
+/// that flag.
+async fn change_with_consent(
+    global: &Global,
+    user: &str,
+    force: Option<bool>,
+    change: impl AsyncFn(Option<String>) -> Result<(), EnrollmentError>,
+) -> Result<(), Failure> {
+    let mut accepted = None;
+    loop {
+        let Err(error) = change(accepted).await else { return Ok(()) };
+        let Some(message) = error.harm() else { return Err(error.into()) };
 
-/// Names the CI logins that lose rights if their owner gets `grant`.
-async fn lowering_harms(client: &Client, user: &str, grant: &Grant) -> Result<Vec<Harm>, Failure> {
-    let mut logins = client.logins().await?;
-    logins.retain(|login| {
-        let loses_rights = |own: &Grant| own.limited_to(grant).as_ref() != Some(own);
-        login.owner == user && login.grant.as_ref().is_some_and(loses_rights)
-    });
-
-    let harm = name_list(logins.into_iter().filter_map(|login| login.name)).map(|names| {
-        let message = format!("the CI logins of {user} lose rights too: {names}");
-        Harm::new(HarmKind::LostProtection, user, message)
-            .remedy("first replace them with `mezzo logins create`")
-    });
-    Ok(Vec::from_iter(harm))
+        let mut harm = Harm::new(HarmKind::LostProtection, user, message)
+            .remedy("first replace them with `mezzo logins create`");
+        if force.is_some() {
+            harm = harm.implied_by_force();
+        }
+        global.consent.obtain(&[harm], force == Some(true)).await?;
+        accepted = Some(message.to_owned());
+    }
 }
 
 async fn put(
@@ -245,10 +241,10 @@ async fn put(
         _ => Failure::of(&error),
     })?;
 
-    while global.consent.obtain(&lowering_harms(client, name, &grant).await?, false).await? {}
+    let put = async |accepted| client.put_user(name, grant.clone(), accepted).await;
+    change_with_consent(global, name, None, put).await?;
 
     let summary = describe(name, &grant);
-    client.put_user(name, grant).await?;
     note(&format!("{} the user {summary}", if current.is_some() { "updated" } else { "added" }));
     Ok(())
 }

@@ -153,10 +153,14 @@ pub enum Call {
     PutUser {
         name: String,
         grant: Grant,
+        #[serde(default)]
+        accepted_harm: Option<String>,
     },
     ListUsers,
     RemoveUser {
         name: String,
+        #[serde(default)]
+        accepted_harm: Option<String>,
     },
     AdmitUsers,
     ListMachines,

@@ -49,8 +49,18 @@ impl Client {
     }
 
     /// Adds a user, or replaces the permissions of an existing user.
-    pub async fn put_user(&self, name: &str, grant: Grant) -> Result<()> {
-        self.0.call(ADMIN_PATH, &Call::PutUser { name: name.to_owned(), grant }).await
+    ///
+    /// A change that takes rights from CI logins fails, unless `accepted_harm` repeats the
+    /// [harm](crate::EnrollmentError::harm) of that failure.
+    pub async fn put_user(
+        &self,
+        name: &str,
+        grant: Grant,
+        accepted_harm: Option<String>,
+    ) -> Result<()> {
+        self.0
+            .call(ADMIN_PATH, &Call::PutUser { name: name.to_owned(), grant, accepted_harm })
+            .await
     }
 
     pub async fn users(&self) -> Result<Vec<User>> {
@@ -58,8 +68,9 @@ impl Client {
     }
 
     /// Revokes a user's keys, tokens and sessions, and closes the user's connections.
-    pub async fn remove_user(&self, name: &str) -> Result<()> {
-        self.0.call(ADMIN_PATH, &Call::RemoveUser { name: name.to_owned() }).await
+    /// `accepted_harm` is as in [`put_user`](Self::put_user).
+    pub async fn remove_user(&self, name: &str, accepted_harm: Option<String>) -> Result<()> {
+        self.0.call(ADMIN_PATH, &Call::RemoveUser { name: name.to_owned(), accepted_harm }).await
     }
 
     pub async fn whoami(&self) -> Result<Account> {

@@ -60,6 +60,16 @@ pub enum EnrollmentError {
 }
 
 impl EnrollmentError {
+    /// Returns the harm for which the leader has refused a change.
+    pub fn harm(&self) -> Option<&str> {
+        match self {
+            Self::Refused { status: StatusCode::PRECONDITION_FAILED, message } => {
+                Some(message.trim_end())
+            }
+            _ => None,
+        }
+    }
+
     /// Returns whether an outage or an election may be the cause.
     pub fn is_temporary(&self) -> bool {
         match self {

@@ -15,6 +15,7 @@ use futures::{StreamExt, stream};
 use http::header::CONTENT_TYPE;
 use ipnet::IpNet;
 use mezzo_access::{AuditGuard, Caller, CurrentRoster, Roster};
+use mezzo_authorization::Grant;
 use mezzo_enrollment::api::{
     ADMIN_PATH, CI_PATH, Call, CiRequest, CiResponse, HEARTBEAT, JOIN_PATH, JoinRequest,
     JoinResponse, LEAVE_PATH, LOGINS_PATH, LoginCall, MOVE_PATH, MoveRequest, RENEW_PATH,
@@ -420,11 +421,11 @@ impl Authority {
                 self.create_token(purpose, ttl_secs, addresses).await
             }
             Call::RevokeToken { id } => self.change(|all| all.revoke_token(&id)).await,
-            Call::PutUser { name, grant } => {
-                self.change(|all| all.put_user(now(), name, grant)).await
+            Call::PutUser { name, grant, accepted_harm } => {
+                self.put_user(name, grant, accepted_harm.as_deref()).await
             }
-            Call::RemoveUser { name } => {
-                self.change(|all| Ok(all.remove_user(now(), all.user(&name)?))).await
+            Call::RemoveUser { name, accepted_harm } => {
+                self.remove_user(&name, accepted_harm.as_deref()).await
             }
             Call::AdmitUsers => self.survivors.release().await.and_then(json),
             Call::RemoveMachine { name } => self.remove_machine(&name).await,
@@ -432,6 +433,28 @@ impl Authority {
                 self.change(|all| Restore::lock_out_newer_machine(now(), all, &name)).await
             }
         }
+    }
+
+    async fn put_user(
+        &self,
+        name: String,
+        grant: Grant,
+        accepted: Option<&str>,
+    ) -> Result<Response> {
+        self.change(|all| {
+            Logins::new(all, now()).check_new_grant(&name, Some(&grant), accepted)?;
+            all.put_user(now(), name, grant)
+        })
+        .await
+    }
+
+    async fn remove_user(&self, name: &str, accepted: Option<&str>) -> Result<Response> {
+        self.change(|all| {
+            let user = all.user(name)?;
+            Logins::new(all, now()).check_new_grant(name, None, accepted)?;
+            Ok(all.remove_user(now(), user))
+        })
+        .await
     }
 
     async fn manage_logins(

@@ -84,6 +84,9 @@ pub enum AuthorityError {
          `mezzo users add`, or {NEW_LOGIN}"
     )]
     LoginSuspended(String),
+    /// The caller may repeat its request with this text.
+    #[error("{0}")]
+    Harm(String),
     #[error("masters of release 0.2 cannot store CI logins; upgrade all masters first")]
     LoginNeedsUpgrade,
     #[error("the key belongs to another user; generate a new key")]
@@ -192,6 +195,7 @@ impl IntoResponse for AuthorityError {
             }
             TokenBeforeRestore => StatusCode::FORBIDDEN,
             RosterNeeded => StatusCode::PRECONDITION_REQUIRED,
+            Harm(_) => StatusCode::PRECONDITION_FAILED,
             RosterForged => StatusCode::BAD_REQUEST,
             LoginTooWide | LoginUnknown | LoginExpired | LoginRevoked | LoginSuspended(_) => {
                 StatusCode::FORBIDDEN

@@ -66,7 +66,7 @@ pub(super) async fn enroll(config: &ConfigDir, node: &Node, added: Holder) -> Re
 /// Adds the first user, and prints the commands that complete a cluster of three masters.
 pub(super) async fn print_first_tokens(config: &ConfigDir, ttl: Duration) -> Result<(), Failure> {
     let client = client(config).await?;
-    client.put_user(NAME, grant()?).await?;
+    client.put_user(NAME, grant()?, None).await?;
 
     let mut text = String::new();
     for (purpose, instruction) in [

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use mezzo_access::{Fingerprint, Roster};
+use mezzo_authorization::Grant;
 use mezzo_enrollment::{Login, Secret, User, short_id};
 
 use super::{Change, CiLogin, Records, not_found};
@@ -34,6 +35,30 @@ impl<'a> Logins<'a> {
             expires: None,
         });
         computers.chain(self.ci_logins().filter_map(|login| login.describe(self.now, self.records)))
+    }
+
+    /// Refuses to take rights from the CI logins of `owner`, unless the caller has `accepted` just
+    /// that harm. Without a new `grant`, the owner is removed.
+    pub(crate) fn check_new_grant(
+        &self,
+        owner: &str,
+        grant: Option<&Grant>,
+        accepted: Option<&str>,
+    ) -> Result<()> {
+        let is_harmed = |login: &Login| match (grant, &login.grant) {
+            (Some(limit), Some(own)) => own.limited_to(limit).as_ref() != Some(own),
+            (limit, _) => limit.is_none(),
+        };
+        let owned = self.owned_by(owner).filter_map(|login| login.describe(self.now, self.records));
+        let mut names = Vec::from_iter(owned.filter(is_harmed).filter_map(|login| login.name));
+        names.sort();
+
+        let effect = if grant.is_some() { "lose rights too" } else { "end" };
+        let harm = format!("the CI logins of {owner} {effect}: {}", names.join(", "));
+        if names.is_empty() || accepted == Some(&harm) {
+            return Ok(());
+        }
+        Err(AuthorityError::Harm(harm))
     }
 
     pub(crate) fn with_secret(&self, secret: &Secret) -> Result<&'a CiLogin> {

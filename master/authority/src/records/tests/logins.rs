@@ -151,3 +151,23 @@ fn revoked_logins_count_towards_the_limit_until_they_are_obsolete() {
     cluster.now += 32 * DAY;
     cycle(&mut cluster).unwrap();
 }
+
+#[test]
+fn change_of_an_owner_is_refused_until_its_present_harm_is_accepted() {
+    let mut cluster = Cluster::with_logins(&Secret::generate());
+    let harm = |cluster: &Cluster, grant: Option<&Grant>, accepted: Option<&str>| {
+        let refusal = cluster.logins().check_new_grant("ann", grant, accepted).err();
+        refusal.map(|refusal| refusal.to_string())
+    };
+
+    assert_eq!(harm(&cluster, Some(&developer(&["shop", "blog", "wiki"])), None), None);
+    let lowering = harm(&cluster, Some(&developer(&["shop"])), None);
+    assert_eq!(lowering.as_deref(), Some("the CI logins of ann lose rights too: deploy"));
+
+    let removal = harm(&cluster, None, lowering.as_deref());
+    assert_eq!(removal.as_deref(), Some("the CI logins of ann end: deploy"));
+    assert_eq!(harm(&cluster, None, removal.as_deref()), None);
+
+    cluster.create(&Secret::generate(), "ann", developer(&["shop"])).unwrap();
+    assert!(harm(&cluster, None, removal.as_deref()).is_some());
+}
