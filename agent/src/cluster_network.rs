@@ -47,7 +47,7 @@ use tokio::task;
 use tokio::time::{sleep, timeout};
 use tokio_stream::wrappers::WatchStream;
 use tokio_util::task::AbortOnDropHandle;
-use tonic::{Code, Status};
+use tonic::Status;
 
 use self::addresses::Addresses;
 use self::failures::Failures;
@@ -155,12 +155,6 @@ impl Follower {
                 Ok(StreamEnd::Restored) => continue,
                 Err(status) => status,
             };
-            if status.code() == Code::Unimplemented {
-                tracing::debug!("the master's release has no cluster network");
-                self.assign(Assignment::Off).await;
-                return;
-            }
-
             let reason = status.message();
             tracing::debug!(reason, "the stream of the cluster network broke");
             let pause = failures.add(opened.elapsed());

@@ -227,7 +227,6 @@ pub(crate) enum Command {
     Agent(Box<daemon::agent::Flags>),
     /// Start the app scheduler, which keeps apps running and serves Marathon's API.
     #[cfg(feature = "daemons")]
-    #[command(alias = "marathon")]
     AppScheduler(Box<daemon::schedulers::AppFlags>),
     /// Start the service scheduler, which operates stateful services.
     #[cfg(feature = "daemons")]

@@ -24,6 +24,7 @@ const BOXED: &[&str] = &[
     "mezzo.v1.Offer.Operation.resize",
     "mezzo.v1.TaskStatus.size",
     "mezzo.v1.TaskStatus.pause",
+    "mezzo.v1.master.LaunchCheck.command",
     "mezzo.v1.master.LaunchCheck.container",
     "mezzo.v1.scheduler.Call.commit",
     "mezzo.v1.scheduler.Call.demand",

@@ -56,7 +56,7 @@ fn run_on_schedule(cluster: &ServiceCluster, service: &str, plan: &str) -> Resul
     let result =
         cluster.as_client(|| cluster.master.mezzo(&["service", "update", service, &setting]))?;
     ensure!(result.status.success(), "{result:?}");
-    cluster.wait_for(service, |status| status["last_success"][plan].is_number())?;
+    cluster.wait_for(service, |status| status["last_success_at"][plan].is_string())?;
     cluster.mezzo(&format!("service update {service} --set {plan}_schedule="))?;
     cluster.wait_until_ready(service).map(drop)
 }

@@ -217,7 +217,7 @@ impl Accounting {
     }
 
     /// Starts to protect the offered ports. Call it once the `running` tasks are in the maps and
-    /// the current programs are attached: those of 0.2 would drop the traffic at free ports too.
+    /// the current programs are attached: earlier programs may read the maps differently.
     fn protect_ports(&self, offered: &[u16], running: &[Admission]) -> Result<(), AdmitError> {
         let holders = running.iter().map(|(task, grant)| (*task, &grant.ports.ranges[..]));
         self.assign_ports(holders)

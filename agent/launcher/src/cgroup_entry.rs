@@ -98,8 +98,7 @@ fn is_unified(file: &OwnedFd) -> bool {
     fstatfs(file).is_ok_and(|status| status.filesystem_type() == CGROUP2_SUPER_MAGIC)
 }
 
-/// Opens the cgroup of a `cgroup.procs` file. Requests do not carry the directory, because a
-/// launcher of 0.2 would take it for another file to write to.
+/// Opens the cgroup of a `cgroup.procs` file.
 fn open_directory_of(procs: &OwnedFd) -> Option<File> {
     let path = fs::read_link(format!("/proc/self/fd/{}", procs.as_raw_fd())).ok()?;
     let directory = File::open(path.parent()?).ok()?;

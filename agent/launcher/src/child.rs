@@ -393,7 +393,7 @@ fn open_for_append(name: &CStr) -> Option<OwnedFd> {
         return None;
     }
 
-    // An agent of 0.2 names the task's `stderr`, which must never be emptied.
+    // No other file of the task may be created or emptied.
     let is_of_checks = name.to_bytes() == CHECK_OUTPUT.as_bytes();
     let mut flags = OFlag::O_WRONLY | OFlag::O_APPEND | OFlag::O_NOFOLLOW | OFlag::O_NONBLOCK;
     flags.set(OFlag::O_CREAT, is_of_checks);

@@ -43,8 +43,8 @@ pub fn read_exit_file(file: &File) -> io::Result<Option<i32>> {
 }
 
 /// Returns the number of bytes of stdout and of stderr that `mezzo-init` could not write to the log
-/// files. Both are zero if the file is too short, as for a container that 0.2 has taken over from
-/// its predecessor.
+/// files. Both are zero if the file is too short, as for a container that has outlived several
+/// upgrades.
 pub fn read_dropped_bytes(file: &File) -> io::Result<[u64; 2]> {
     let mut counters = [[0; size_of::<u64>()]; 2];
     file.read_at(counters.as_flattened_mut(), DROPPED_OFFSET as u64)?;

@@ -13,8 +13,8 @@ use mezzo_agent_container::ProcessSpec;
 /// Error text for an unknown request type. Agents compare this text, so it must not change.
 pub(crate) const UNKNOWN_REQUEST: &str = "the request asks for nothing that this launcher knows";
 
-/// Number of bits in [`Features::BASELINE`]. Agents of 0.2 set these bits one by one, so they must
-/// not get a new meaning.
+/// Number of bits in [`Features::BASELINE`]. Running launchers know these bits, so they must not
+/// get a new meaning.
 const BASELINE_BITS: usize = 18;
 
 /// Names of the features after the baseline, in the order of their bits. Add new names only at the

@@ -149,7 +149,7 @@ pub(crate) async fn acme(global: &Global, arguments: AcmeArguments) -> Result<()
         Some(_) => output::table(settings.as_slice()),
         None => format!("ACME is off; {TURN_ON}\n"),
     };
-    show::print_with_old_keys(&client, &settings.as_slice(), &text)
+    show::print(&client, &settings.as_slice(), &text)
 }
 
 async fn start_reissue(
@@ -160,13 +160,7 @@ async fn start_reissue(
     let request = Reissue { host: host.map(|host| host.to_ascii_lowercase()) };
     let path = format!("{PREFIX}/acme/reissue");
     let pending: Vec<PendingRevocation> =
-        match client.call(Method::POST, &path, Some(json!(request))).await {
-            Err(RequestError::Refused(StatusCode::NOT_FOUND, _)) => {
-                return Err(Failure::new("the leading app scheduler is too old for --reissue")
-                    .hint("upgrade the masters' machines"));
-            }
-            answer => answer?,
-        };
+        client.call(Method::POST, &path, Some(json!(request))).await?;
 
     output::print(format, &pending)?;
     note("each certificate is revoked once it is replaced; `mezzo cluster acme` warns until then");
@@ -182,13 +176,7 @@ async fn start_reissue(
 }
 
 async fn warn_of_pending_revocations(client: &Client) -> Result<(), RequestError> {
-    let pending: Vec<PendingRevocation> = match client.get(&format!("{PREFIX}/acme/reissue")).await
-    {
-        // A scheduler of 0.2 lacks the endpoint.
-        Err(RequestError::Refused(StatusCode::NOT_FOUND, _)) => Vec::new(),
-        answer => answer?,
-    };
-
+    let pending: Vec<PendingRevocation> = client.get(&format!("{PREFIX}/acme/reissue")).await?;
     for PendingRevocation { host, problem } in pending {
         let reason = problem.as_deref().unwrap_or("the reissue is under way");
         warn(&format!("a certificate of {host} is not revoked yet: {reason}"));

@@ -1,6 +1,5 @@
 //! The state of the backups in `mezzo app show` and `mezzo app volumes ls`.
 
-use hyper::StatusCode;
 use mezzo_apps_model::PathId;
 use mezzo_apps_model::api::PREFIX;
 use mezzo_apps_model::backup::SetBackups;
@@ -9,12 +8,9 @@ use mezzo_health::backups::{State, remedy};
 use super::client::{Client, RequestError};
 use super::list::relative;
 
-/// Returns the sets of an app or group. A scheduler of Mezzo 0.2 lists no sets.
+/// Returns the sets of an app or group.
 pub(crate) async fn fetch(client: &Client, id: &PathId) -> Result<Vec<SetBackups>, RequestError> {
-    match client.get(&format!("{PREFIX}/backups{id}")).await {
-        Err(RequestError::Refused(StatusCode::NOT_FOUND, _)) => Ok(Vec::new()),
-        answer => answer,
-    }
+    client.get(&format!("{PREFIX}/backups{id}")).await
 }
 
 /// Returns the labelled lines that describe the sets.

@@ -2,11 +2,10 @@
 
 use std::time::Instant;
 
-use hyper::{Method, StatusCode};
+use hyper::Method;
 use mezzo_apps_model::api::PREFIX;
 use mezzo_apps_model::built::{ImageLookup, ImageReport, KeepImage, KeptImage, SourceQuery};
 use mezzo_builds::BuiltImage;
-use serde::de::DeserializeOwned;
 use serde_json::json;
 use tokio::time::sleep;
 
@@ -16,10 +15,9 @@ use super::progress::{RECONNECT_INTERVAL, RECONNECT_TIMEOUT};
 use crate::output::failure::note;
 
 impl Client {
-    /// Returns the images of all roles that the caller may view. A scheduler of Mezzo 0.2 lists no
-    /// images.
+    /// Returns the images of all roles that the caller may view.
     pub(crate) async fn built_images(&self) -> Result<Vec<KeptImage>, RequestError> {
-        self.get_unless_old(&format!("{PREFIX}/images")).await
+        self.get(&format!("{PREFIX}/images")).await
     }
 
     /// Returns the images that no other active agent has.
@@ -27,12 +25,12 @@ impl Client {
         &self,
         agent_id: &str,
     ) -> Result<Vec<KeptImage>, RequestError> {
-        self.get_unless_old(&format!("{PREFIX}/images/only-on/{}", percent_encoded(agent_id))).await
+        self.get(&format!("{PREFIX}/images/only-on/{}", percent_encoded(agent_id))).await
     }
 
     /// Returns the bytes of each role, and the images that lack copies.
     pub(crate) async fn image_report(&self) -> Result<ImageReport, RequestError> {
-        self.get_unless_old(&format!("{PREFIX}/images/report")).await
+        self.get(&format!("{PREFIX}/images/report")).await
     }
 
     /// Returns an image with its holders, the best first.
@@ -40,7 +38,7 @@ impl Client {
         self.get(&format!("{PREFIX}/image?{}", query_of(image))).await
     }
 
-    /// Asks whether the sources need a build. Only a scheduler of Mezzo 0.2 refuses with 404.
+    /// Asks whether the sources need a build.
     pub(crate) async fn find_built_image(
         &self,
         SourceQuery { role, name, source_hash, app }: &SourceQuery,
@@ -96,17 +94,6 @@ impl Client {
     ) -> Result<(), RequestError> {
         let path = format!("{PREFIX}/image?{}&force={force}", query_of(image));
         self.call(Method::DELETE, &path, None).await
-    }
-
-    /// Returns the default value if the scheduler is too old for the endpoint.
-    async fn get_unless_old<T: DeserializeOwned + Default>(
-        &self,
-        path: &str,
-    ) -> Result<T, RequestError> {
-        match self.get(path).await {
-            Err(RequestError::Refused(StatusCode::NOT_FOUND, _)) => Ok(T::default()),
-            answer => answer,
-        }
     }
 }
 

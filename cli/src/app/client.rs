@@ -2,9 +2,9 @@
 
 use hyper::{Method, StatusCode, Uri};
 use mezzo_access::SchedulerKind;
+use mezzo_apps_model::PathId;
 use mezzo_apps_model::api::{AppStatus, NetworkStatus, PREFIX, Plan};
 use mezzo_apps_model::project::Project;
-use mezzo_apps_model::{Detail, PathId};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -41,9 +41,6 @@ impl SchedulerFlag {
 pub(super) struct SchedulerInfo {
     /// `None` until the scheduler has registered.
     pub(super) framework_id: Option<String>,
-    /// The release, such as `mezzo-0.2.0`.
-    #[serde(default)]
-    buildref: String,
 }
 
 impl Client {
@@ -57,35 +54,11 @@ impl Client {
         path: &str,
         request: impl Serialize,
     ) -> Result<Plan, RequestError> {
-        let mut answer = self.call(Method::POST, path, Some(json!(request))).await;
-        if let Err(RequestError::Refused(_, refusal)) = &mut answer {
-            if refusal.message.contains("unknown field `defaults`") {
-                refusal.message = "the app scheduler is older than this command line, and lacks \
-                    its defaults; upgrade all masters, or use the command line of their release"
-                    .to_owned();
-            } else if refusal.details.iter().any(shows_missing_volumes) {
-                refusal.details.clear();
-                refusal.message = "the app scheduler is older than Mezzo 0.3, and has no volumes \
-                    of projects; upgrade all masters, or use the command line of 0.2"
-                    .to_owned();
-            }
-        }
-        answer
+        self.call(Method::POST, path, Some(json!(request))).await
     }
 
     pub(super) async fn info(&self) -> Result<SchedulerInfo, RequestError> {
         self.get("/v2/info").await
-    }
-
-    /// Fails if the scheduler is of Mezzo 0.2, which would act as if `flag` were missing.
-    pub(super) async fn check_supports(&self, flag: &str) -> Result<(), Failure> {
-        if !self.info().await?.buildref.starts_with("mezzo-0.2.") {
-            return Ok(());
-        }
-        Err(Failure::new(format!(
-            "the app scheduler is older than Mezzo 0.3, and would ignore {flag}; nothing was changed"
-        ))
-        .hint("upgrade all masters"))
     }
 
     pub(super) async fn status(&self, id: &PathId) -> Result<AppStatus, RequestError> {
@@ -108,7 +81,7 @@ impl Client {
     }
 
     /// Returns the project that is the group `id`, or that holds the app `id`. Returns `None` for
-    /// any other id, and for a scheduler of Mezzo 0.2.
+    /// any other id.
     pub(super) async fn project(&self, id: &PathId) -> Result<Option<Project>, RequestError> {
         match self.get(&format!("{PREFIX}/projects{id}")).await {
             Err(RequestError::Refused(StatusCode::NOT_FOUND, _)) => Ok(None),
@@ -143,10 +116,4 @@ impl Client {
         }
         Ok(statuses)
     }
-}
-
-/// Returns whether a scheduler of Mezzo 0.2 has refused a field for the volumes of projects.
-fn shows_missing_volumes(Detail { path, errors }: &Detail) -> bool {
-    (path.ends_with("/mezzo/volumes") || path.ends_with("/mezzo/imageVolumes"))
-        && errors.iter().any(|error| error.contains("unknown field"))
 }

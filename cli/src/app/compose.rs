@@ -373,12 +373,8 @@ async fn add_agents(
         agents.is_empty() || !recovered_agents.is_empty() || !unreachable_agents.is_empty();
     routes::check_agents(&agents, translation, &mut options.routing);
 
-    // Agents of Mezzo 0.2 do not report their paths.
-    let mut releases = agents.iter().filter_map(|agent| agent.release.as_ref());
-    if !releases.any(|release| release.starts_with("0.2.")) {
-        let paths = agents.into_iter().map(|agent| agent.agent_info.allowed_host_paths);
-        options.allowed_host_paths = Some(paths.collect());
-    }
+    let paths = agents.into_iter().map(|agent| agent.agent_info.allowed_host_paths);
+    options.allowed_host_paths = Some(paths.collect());
     Ok(())
 }
 

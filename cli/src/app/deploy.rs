@@ -118,7 +118,7 @@ pub(super) async fn report(
     plan: Plan,
     flags: &DeployFlags,
 ) -> Result<(), Failure> {
-    show::print_with_old_keys(client, &plan, &plan_text(client, &plan, flags))?;
+    show::print(client, &plan, &plan_text(client, &plan, flags))?;
     if let Some(release) = &plan.release {
         note(&format!("this is {release}"));
     }
@@ -216,7 +216,7 @@ pub(super) async fn promote(
 ) -> Result<(), Failure> {
     let deployment: Deployment =
         client.call(Method::POST, &format!("{PREFIX}/promote{id}"), None).await?;
-    show::print_with_old_keys(client, &deployment, &format!("{id}: continue the deployment\n"))?;
+    show::print(client, &deployment, &format!("{id}: continue the deployment\n"))?;
     flags.run(progress::deployment(client, &deployment.id)).await
 }
 

@@ -94,7 +94,7 @@ pub(crate) async fn domain(global: &Global, arguments: DomainArguments) -> Resul
         }
         DomainCommand::Ls => {
             let domains: Vec<Domain> = client.get(&format!("{PREFIX}/domains")).await?;
-            show::print_with_old_keys(&client, &domains, &output::table(&domains))?;
+            show::print(&client, &domains, &output::table(&domains))?;
         }
         DomainCommand::Rm { name, force } => {
             delete(&client, &path_of("domains", &name, force)).await?;

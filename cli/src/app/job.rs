@@ -110,10 +110,6 @@ async fn run(
     env: Vec<(String, String)>,
     wait: &WaitFlags,
 ) -> Result<(), Failure> {
-    if !env.is_empty() {
-        client.check_supports("--env").await?;
-    }
-
     let request = StartRun { env: env.into_iter().collect() };
     let path = format!("{PREFIX}/runs{id}");
     let run: Run = client.call(Method::POST, &path, Some(json!(request))).await?;
@@ -124,7 +120,7 @@ async fn run(
         }
         _ => format!("start run {}", run.number),
     };
-    show::print_with_old_keys(client, &run, &format!("{id}: {action}\n"))?;
+    show::print(client, &run, &format!("{id}: {action}\n"))?;
     wait.run(progress::run(client, id, run.number)).await
 }
 
@@ -138,7 +134,6 @@ async fn is_behind_a_run(client: &Client, id: &PathId, run: &Run) -> bool {
 async fn stop(client: &Client, id: &PathId, run: Option<u64>) -> Result<(), Failure> {
     let (query, message) = match run {
         Some(number) => {
-            client.check_supports("--run").await?;
             (format!("?run={number}"), format!("run {number} of {id} is being stopped"))
         }
         None => (String::new(), format!("the active runs of {id} are being stopped")),

@@ -2,13 +2,12 @@
 
 use std::time::Duration;
 
-use hyper::StatusCode;
 use mezzo_apps_model::api::PREFIX;
 use mezzo_journal::{Entry, Kind, Page, SubjectKind, Timestamp};
 use serde::Serialize;
 use tokio::time::sleep;
 
-use super::client::{Client, RequestError, SchedulerFlag};
+use super::client::{Client, SchedulerFlag};
 use super::defaults::RelativeId;
 use crate::arguments::{Global, values};
 use crate::output::failure::{Failure, note, warn};
@@ -165,13 +164,7 @@ pub(crate) async fn events(global: &Global, arguments: EventsArguments) -> Resul
 async fn read_all(client: &Client, path: &str) -> Result<Page, Failure> {
     let mut all = Page { is_truncated: true, ..Page::default() };
     while all.is_truncated {
-        let page: Page = match client.get(&format!("{path}&after={}", all.cursor)).await {
-            Err(RequestError::Refused(StatusCode::NOT_FOUND, _)) => {
-                return Err(Failure::new("the app scheduler keeps no events")
-                    .hint("upgrade the cluster; `mezzo app events` shows events as they happen"));
-            }
-            answer => answer?,
-        };
+        let page: Page = client.get(&format!("{path}&after={}", all.cursor)).await?;
         all.entries.extend(page.entries);
         all = Page { entries: all.entries, ..page };
     }

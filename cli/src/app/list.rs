@@ -253,7 +253,7 @@ pub(super) async fn jobs(client: &Client, group: &PathId) -> Result<(), Failure>
 
 pub(super) async fn runs(client: &Client, id: &PathId) -> Result<(), Failure> {
     let runs: Vec<Run> = client.get(&format!("{PREFIX}/runs{id}")).await?;
-    show::print_with_old_keys(client, &runs, &output::table(&runs))
+    show::print(client, &runs, &output::table(&runs))
 }
 
 /// Returns a text such as `2 of 3 ready, 1 unknown: a1 has not answered for 4 s`. Omits the

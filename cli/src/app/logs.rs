@@ -215,7 +215,7 @@ fn is_of_run(task: &Task, run: &Run) -> bool {
         Some(number) => {
             number == run.number.to_string() && start_ms >= run.started_at.unix_ms() - CLOCK_SKEW_MS
         }
-        // Tasks of 0.2 have no label, and an agent's stored history may lack the labels.
+        // An agent's stored history may lack the labels.
         None => (run.started_at.unix_ms()..=end_ms).contains(&start_ms),
     }
 }

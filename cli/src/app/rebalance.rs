@@ -12,11 +12,7 @@ use crate::output::failure::{Failure, note};
 pub(super) async fn run(client: &Client, id: &PathId, flags: &WaitFlags) -> Result<(), Failure> {
     let started: Rebalance =
         client.call(Method::POST, &format!("{PREFIX}/rebalance{id}"), None).await?;
-    show::print_with_old_keys(
-        client,
-        &started,
-        &format!("{id}: spread the instances, one at a time\n"),
-    )?;
+    show::print(client, &started, &format!("{id}: spread the instances, one at a time\n"))?;
     flags.run(follow(client, id)).await
 }
 

@@ -28,11 +28,7 @@ pub(crate) async fn routes(global: &Global, arguments: RoutesArguments) -> Resul
     let overview = overview(&client).await?;
     let sections =
         [output::table(&overview.routes), output::table(&overview.routers), problems(&overview)];
-    show::print_with_old_keys(
-        &client,
-        &overview,
-        &format!("{}\n", sections.join("\n").trim_end()),
-    )?;
+    show::print(&client, &overview, &format!("{}\n", sections.join("\n").trim_end()))?;
     if overview.routers.iter().any(|status| status.connected && status.router.embedded) {
         note(
             "an embedded router stops with its app scheduler; for production, run `mezzo router` instead",

@@ -36,18 +36,6 @@ pub(super) fn print(client: &Client, document: &impl Serialize, text: &str) -> R
     }
 }
 
-/// Like [`print()`], for a document that Mezzo 0.2 has printed.
-pub(super) fn print_with_old_keys(
-    client: &Client,
-    document: &impl Serialize,
-    text: &str,
-) -> Result<(), Failure> {
-    match client.global.output {
-        Format::Table => output::print_text(text),
-        Format::Json => json::print(&api_json::convert_keeping_old_keys(document)?),
-    }
-}
-
 pub(super) async fn definition(client: &Client, id: &PathId) -> Result<(), Failure> {
     let document = if let Some(found) = client.as_project(id).await? {
         let apps = client.members(&found).await?.into_iter().map(|status| status.app);
@@ -95,7 +83,7 @@ pub(super) async fn status(client: &Client, id: &PathId) -> Result<(), Failure> 
 
     let backups = api_json::convert(&backups)?;
     let value = StatusWithNames { status: &status, names: &network.names, backups };
-    print_with_old_keys(client, &value, &with_table(lines.collect(), &status.instances))
+    print(client, &value, &with_table(lines.collect(), &status.instances))
 }
 
 pub(super) async fn explain(client: &Client, id: &PathId) -> Result<(), Failure> {

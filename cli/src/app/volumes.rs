@@ -145,7 +145,7 @@ async fn print_list(client: &Client, id: &PathId) -> Result<(), Failure> {
         }
     });
     let rows = Vec::from_iter(rows);
-    show::print_with_old_keys(client, &rows, &output::table(&rows))?;
+    show::print(client, &rows, &output::table(&rows))?;
 
     for Volume { app, name, growth_refusal, .. } in &volumes {
         if let Some(reason) = growth_refusal {
@@ -280,7 +280,7 @@ async fn remove(client: &Client, arguments: RemoveArguments) -> Result<(), Failu
 
     let machines = client.machines().await;
     let lines = volumes.iter().map(|volume| deletion(volume, machines) + "\n");
-    show::print_with_old_keys(client, &volumes, &String::from_iter(lines))?;
+    show::print(client, &volumes, &String::from_iter(lines))?;
 
     // The deletion is stored in any case, and the caller may have no access to the agents.
     let _ = warn_about_inactive_agents(client, &volumes).await;

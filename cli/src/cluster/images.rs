@@ -178,6 +178,7 @@ struct ImageRow {
     size_bytes: u64,
     last_used_at: Timestamp,
     /// Seconds since 1970.
+    #[serde(skip)]
     last_used: u64,
     in_use: bool,
 }

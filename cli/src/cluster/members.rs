@@ -33,6 +33,7 @@ struct MachineRow {
     hosts: String,
     joined_at: Timestamp,
     /// Seconds since 1970.
+    #[serde(skip)]
     joined: u64,
 }
 
@@ -249,14 +250,8 @@ async fn mark_gone(global: &Global, member: &Member) -> Result<(), Failure> {
 }
 
 async fn agents_of(global: &Global, member: &Member) -> Result<Vec<AgentId>, Failure> {
-    if let Some(ids) = client(global)?.agents_of(&member.machine.name).await? {
-        return Ok(ids.into_iter().map(|value| AgentId { value }).collect());
-    }
-
-    // No machine moves while a master runs 0.2, so the hosts are current.
-    let all = global.connect().await?.agents().await?;
-    let own = find::known_agents(&all).filter(|agent| has_name(member, &agent.hostname));
-    Ok(own.filter_map(|agent| agent.id.clone()).collect())
+    let ids = client(global)?.agents_of(&member.machine.name).await?;
+    Ok(ids.into_iter().map(|value| AgentId { value }).collect())
 }
 
 fn is_agent(member: &Member) -> bool {

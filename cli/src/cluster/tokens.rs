@@ -78,6 +78,7 @@ struct TokenRow {
     user: Option<String>,
     expires_at: Timestamp,
     /// Seconds since 1970.
+    #[serde(skip)]
     expires: u64,
     addresses: Vec<IpNet>,
     /// Null unless the token has just been created.

@@ -141,6 +141,7 @@ struct UserRow {
     logins: usize,
     added_at: Timestamp,
     /// Seconds since 1970.
+    #[serde(skip)]
     added: u64,
 }
 

@@ -209,8 +209,7 @@ fn start_logging(flags: &DevFlags) -> Result<(), Failure> {
 /// Adds the default range of ports, without the ports of the daemons, to `--resources`.
 fn with_offered_ports(flags: DevFlags) -> DevFlags {
     // Use the configured ports. The bound ports can differ between runs, and an agent refuses to
-    // recover if it has lost a port. For that reason the HTTPS port, which 0.2 offers, stays on
-    // offer.
+    // recover if it has lost a port. For that reason the HTTPS port stays on offer.
     let daemon_ports = [flags.port, flags.agent_port, flags.app_port, flags.router_port];
     DevFlags { resources: Some(with_ports(flags.resources.as_deref(), daemon_ports)), ..flags }
 }

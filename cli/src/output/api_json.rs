@@ -13,50 +13,19 @@ const DEFINITIONS: &[&str] = &["app", "old", "new"];
 /// The fields whose names in the API lack their unit.
 const DURATIONS: &[&str] = &["downtime", "maxPause"];
 
-/// The keys in camel case that Mezzo 0.2 has printed. This list never grows.
-const OLD_KEYS: &[&str] = &[
-    "agreeTos",
-    "deploymentId",
-    "directoryCa",
-    "drainWarning",
-    "endedAt",
-    "foreignRoutes",
-    "gaveUp",
-    "httpPorts",
-    "httpsPort",
-    "lastFailure",
-    "lastRun",
-    "latencyMicros",
-    "nextRunAt",
-    "rollbackId",
-    "routerPort",
-    "silentAgents",
-    "silentSince",
-    "sizeMb",
-    "startedAt",
-    "taskId",
-    "tcpPorts",
-];
-
 pub(crate) fn convert(document: &impl Serialize) -> Result<Value, Failure> {
-    Ok(convert_value(&json::to_value(document)?, &[]))
+    Ok(convert_value(&json::to_value(document)?))
 }
 
-/// Like [`convert`], for a document that Mezzo 0.2 has printed. Its fields stay beside the new
-/// fields.
-pub(crate) fn convert_keeping_old_keys(document: &impl Serialize) -> Result<Value, Failure> {
-    Ok(convert_value(&json::to_value(document)?, OLD_KEYS))
-}
-
-fn convert_value(value: &Value, kept: &[&str]) -> Value {
+fn convert_value(value: &Value) -> Value {
     match value {
-        Value::Array(items) => items.iter().map(|item| convert_value(item, kept)).collect(),
-        Value::Object(fields) => convert_object(fields, kept).into(),
+        Value::Array(items) => items.iter().map(convert_value).collect(),
+        Value::Object(fields) => convert_object(fields).into(),
         _ => value.clone(),
     }
 }
 
-fn convert_object(fields: &Map<String, Value>, kept: &[&str]) -> Map<String, Value> {
+fn convert_object(fields: &Map<String, Value>) -> Map<String, Value> {
     let mut converted = Map::new();
     for (key, value) in fields {
         let key = key.as_str();
@@ -66,11 +35,8 @@ fn convert_object(fields: &Map<String, Value>, kept: &[&str]) -> Map<String, Val
             converted.insert(format!("{}_seconds", snake_case(key)), value.clone());
         } else if let ("timeMs", Some(unix_ms)) = (key, value.as_f64()) {
             converted.insert("time".to_owned(), json::time(unix_ms / 1e3).to_string().into());
-        } else if kept.contains(&key) {
-            converted.insert(snake_case(key), convert_value(value, &[]));
-            converted.insert(key.to_owned(), value.clone());
         } else {
-            converted.insert(snake_case(key), convert_value(value, kept));
+            converted.insert(snake_case(key), convert_value(value));
         }
     }
     converted
@@ -112,21 +78,5 @@ mod tests {
             "started_at": null,
         }]);
         assert_eq!(convert(&document).unwrap(), expected);
-    }
-
-    #[test]
-    fn old_keys_stay_with_their_values() {
-        let document = json!({
-            "lastRun": { "startedAt": "t" },
-            "instances": [{ "taskId": "a" }],
-            "queuedRuns": 1,
-        });
-        let expected = json!({
-            "last_run": { "started_at": "t" },
-            "lastRun": { "startedAt": "t" },
-            "instances": [{ "task_id": "a", "taskId": "a" }],
-            "queued_runs": 1,
-        });
-        assert_eq!(convert_keeping_old_keys(&document).unwrap(), expected);
     }
 }

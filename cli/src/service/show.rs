@@ -67,23 +67,30 @@ pub(super) async fn fetch(client: &Client, name: &str) -> Result<ServiceStatus, 
     client.get(&format!("/v1/services/{name}")).await
 }
 
-/// Prints a status as JSON. The API's times are seconds since 1970, and stay where Mezzo 0.2 has
-/// printed them.
+/// Prints a status as JSON. The API's times are seconds since 1970.
 pub(super) fn print_json(status: &ServiceStatus) -> Result<(), Failure> {
     let time = |seconds: i64| json::time(seconds as f64).to_string();
     let mut object = json::to_value(status)?;
 
     let successes = status.last_success.iter().map(|(plan, seconds)| (plan, time(*seconds)));
-    object["last_success_at"] = successes.collect();
+    replace_field(&mut object, "last_success", "last_success_at", successes.collect());
     for (index, node) in status.nodes.iter().enumerate() {
-        object["nodes"][index]["last_answer_at"] = node.silent_since.map(time).into();
+        let answer = node.silent_since.map(time).into();
+        replace_field(&mut object["nodes"][index], "silent_since", "last_answer_at", answer);
     }
-    if let Some(Value::Object(backups)) = object.get_mut("backups") {
-        let seconds = backups.shift_remove("last_success").and_then(|value| value.as_i64());
-        backups.insert("last_success_at".to_owned(), seconds.map(time).into());
+    if let Some(backups) = &status.backups {
+        let success = backups.last_success.map(time).into();
+        replace_field(&mut object["backups"], "last_success", "last_success_at", success);
     }
 
     json::print(&object)
+}
+
+fn replace_field(object: &mut Value, old: &str, new: &str, value: Value) {
+    if let Value::Object(fields) = object {
+        fields.shift_remove(old);
+        fields.insert(new.to_owned(), value);
+    }
 }
 
 pub(super) async fn list(client: &Client) -> Result<(), Failure> {

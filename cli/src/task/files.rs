@@ -293,6 +293,7 @@ struct FileRow {
     user: String,
     group: String,
     modified_at: Timestamp,
+    #[serde(skip)]
     modified_unix_seconds: i64,
 }
 

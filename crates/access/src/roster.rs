@@ -25,7 +25,7 @@ pub struct Roster {
     /// The users, machines and CI logins whose sessions have ended, by principal.
     pub cutoffs: BTreeMap<String, Cutoff>,
     /// A version of the masters' key-value store. The roster reflects all writes up to that
-    /// version. Masters of 0.2 send no version.
+    /// version. It is 0 in a stored roster without a version.
     pub version: u64,
     /// The writes that restores have lost, and that this roster does not reflect: the last version
     /// of each range, and the version that precedes the range.

@@ -286,7 +286,7 @@ pub struct User {
     /// One key for each login.
     pub keys: BTreeSet<Fingerprint>,
     pub added: u64,
-    /// The origin of each key, unless a master of 0.2 has stored the user since that login.
+    /// The origin of each key. Old records lack it.
     #[serde(default)]
     pub origins: BTreeMap<Fingerprint, Origin>,
     /// The version of the masters' records before the grant was set. After a restore, it shows

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use http::StatusCode;
 use ipnet::IpNet;
 use mezzo_access::Identity;
 use mezzo_authorization::Grant;
@@ -96,14 +95,9 @@ impl Client {
         self.0.call(ADMIN_PATH, &Call::ListMachines).await
     }
 
-    /// Returns the ids of a machine's agents that are not gone, or `None` if the leader runs 0.2,
-    /// which lacks this call.
-    pub async fn agents_of(&self, machine: &str) -> Result<Option<Vec<String>>> {
-        let call = Call::ListAgents { machine: machine.to_owned() };
-        match self.0.call(ADMIN_PATH, &call).await {
-            Err(EnrollmentError::Refused { status: StatusCode::BAD_REQUEST, .. }) => Ok(None),
-            outcome => outcome.map(Some),
-        }
+    /// Returns the ids of a machine's agents that are not gone.
+    pub async fn agents_of(&self, machine: &str) -> Result<Vec<String>> {
+        self.0.call(ADMIN_PATH, &Call::ListAgents { machine: machine.to_owned() }).await
     }
 
     /// Revokes the keys of the machine with this name or host, and closes its connections. A master

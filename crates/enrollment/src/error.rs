@@ -50,8 +50,6 @@ pub enum EnrollmentError {
          clocks of both machines"
     )]
     IssuerClock,
-    #[error("masters of release 0.2 cannot change a machine's address; upgrade all masters first")]
-    CannotMove,
     /// The message is the master's reason.
     #[error("{message}")]
     Refused { status: StatusCode, message: String },

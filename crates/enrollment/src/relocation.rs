@@ -56,7 +56,6 @@ impl Relocation {
             Err(EnrollmentError::Refused { status, message }) => match status {
                 StatusCode::LOCKED => Ok(MoveOutcome::Blocked(message)),
                 StatusCode::GONE => Ok(MoveOutcome::NoMember),
-                StatusCode::NOT_FOUND => Err(EnrollmentError::CannotMove),
                 _ => Err(EnrollmentError::Refused { status, message }),
             },
             Err(error) => Err(error),

@@ -36,10 +36,10 @@ pub fn finding(status: Status, unreadable: usize, has_services: bool) -> Finding
             "new tasks with stored secrets or passwords cannot start; running tasks continue",
             status.problem,
         ),
-        KeyState::NotConfigured | KeyState::Unsupported if has_services => {
+        KeyState::NotConfigured | KeyState::Unknown if has_services => {
             CHECK.warning("the passwords of services are stored unencrypted", status.problem)
         }
-        KeyState::NotConfigured | KeyState::Unsupported => CHECK.skipped(status.problem),
+        KeyState::NotConfigured | KeyState::Unknown => CHECK.skipped(status.problem),
     }
 }
 

@@ -42,7 +42,13 @@ impl State {
     fn check_launch(&mut self, check: LaunchCheck, term: &Term) {
         let master = term.master.clone();
         let user = if check.runs_on_host { self.daemon.user.clone() } else { String::new() };
-        let launch = v1::master::LaunchCheck { user, has_volumes: true, ..Default::default() };
+        let persistence_ids = vec![check.volume.clone()];
+        let launch = v1::master::LaunchCheck {
+            user,
+            has_volumes: true,
+            persistence_ids,
+            ..Default::default()
+        };
 
         self.background.start(term, async move {
             // Only a refusal delays a stop. The agent's condition shows its silence.

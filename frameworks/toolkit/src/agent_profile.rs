@@ -88,7 +88,7 @@ impl AgentProfile {
         MachineNames::new(&self.hostname, self.machine_name.as_deref())
     }
 
-    /// Returns whether a mismatch of a stored profile may be false. Mezzo 0.2 has stored neither
+    /// Returns whether a mismatch of a stored profile may be false. An old profile has neither
     /// the machine's name nor its architecture.
     pub fn may_lack_facts_for(&self, mismatch: &Mismatch) -> bool {
         let Mismatch::Constraint { constraint, .. } = mismatch else { return false };

@@ -43,7 +43,6 @@ impl ListedAgent {
                 hostname: info.hostname,
                 domain: info.domain,
                 attributes: info.attributes,
-                lacks_volume_views: agent.lacks_volume_views,
                 allowed_host_paths: info.allowed_host_paths,
                 machine_name: info.machine_name,
                 architecture: info.architecture,

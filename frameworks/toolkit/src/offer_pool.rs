@@ -25,7 +25,6 @@ pub struct OfferPool {
     role: String,
     unavailability: Option<v1::Unavailability>,
     volume_drivers: Vec<String>,
-    lacks_volume_views: bool,
     allowed_host_paths: Vec<v1::AllowedHostPath>,
     container_policy: Option<v1::ContainerPolicy>,
     remaining: Resources,
@@ -45,7 +44,6 @@ impl OfferPool {
             role: role.unwrap_or(UNRESERVED_ROLE).to_owned(),
             unavailability: offer.unavailability,
             volume_drivers: offer.volume_drivers.clone(),
-            lacks_volume_views: offer.lacks_volume_views(),
             allowed_host_paths: offer.allowed_host_paths.clone(),
             container_policy: offer.container_policy.clone(),
             remaining: offer.resources.iter().flat_map(Resource::from_proto).collect(),
@@ -70,28 +68,13 @@ impl OfferPool {
         (!is_offered).then(|| Mismatch::VolumeDriver(driver.to_owned()))
     }
 
-    /// Returns a mismatch if the agent is too old to mount views.
-    pub fn check_volume_views(&self) -> Option<Mismatch> {
-        self.lacks_volume_views
-            .then_some(Mismatch::Policy("the volumes need an upgrade to Mezzo 0.3"))
-    }
-
-    /// Returns a mismatch if the agent is too old to enforce segments, which came with views.
-    pub fn check_segments(&self) -> Option<Mismatch> {
-        self.lacks_volume_views
-            .then_some(Mismatch::Policy("isolated networks need an upgrade to Mezzo 0.3"))
-    }
-
-    /// Returns a mismatch if the agent does not allow this mount. An agent of 0.2 passes, because
-    /// it does not report its paths.
+    /// Returns a mismatch if the agent does not allow this mount.
     pub fn check_host_path(&self, path: &str, read_only: bool) -> Option<Mismatch> {
-        let is_allowed =
-            self.lacks_volume_views || allows_host_path(&self.allowed_host_paths, path, read_only);
+        let is_allowed = allows_host_path(&self.allowed_host_paths, path, read_only);
         (!is_allowed).then(|| Mismatch::HostPath(path.to_owned()))
     }
 
-    /// Returns a mismatch if the agent would refuse a container with this need. An agent of 0.2
-    /// passes, because it does not report its policy.
+    /// Returns a mismatch if the agent would refuse a container with this need.
     pub fn check_container(&self, need: ContainerNeed) -> Option<Mismatch> {
         need.check(self.container_policy.as_ref()?).map(Mismatch::Container)
     }

@@ -294,11 +294,6 @@ impl Authority {
     }
 
     async fn commit_moves(&self, records: Locked, moves: &[Move]) -> Result<Locked> {
-        // A leader of 0.2 would derive a machine's principals from its new address.
-        if self.leader.has_master_of_0_2() {
-            return Err(EnrollmentError::CannotMove.into());
-        }
-
         // The records change last, so that a repeated request still finds the old addresses.
         for master in self.leader.master_statuses() {
             if let Some(address) = moves.iter().find_map(|next| next.new_address_of(&master)) {
@@ -483,11 +478,6 @@ impl Authority {
     }
 
     async fn add_ci_login(&self, secret: Secret, login: CiLogin) -> Result<Response> {
-        // A leader of 0.2 loads no records if it cannot read one of them.
-        if self.leader.has_master_of_0_2() {
-            return Err(AuthorityError::LoginNeedsUpgrade);
-        }
-
         let records = self.store.lock().await?;
         let (added, changes) = Logins::new(&records, now()).add(login)?;
         let masters = self.store.commit(records, changes).await?.roster().masters.clone();

@@ -87,8 +87,6 @@ pub enum AuthorityError {
     /// The caller may repeat its request with this text.
     #[error("{0}")]
     Harm(String),
-    #[error("masters of release 0.2 cannot store CI logins; upgrade all masters first")]
-    LoginNeedsUpgrade,
     #[error("the key belongs to another user; generate a new key")]
     KeyOfOtherUser,
     #[error(
@@ -212,7 +210,6 @@ impl IntoResponse for AuthorityError {
             | Limit { .. }
             | IsLeader(_)
             | LastMaster
-            | LoginNeedsUpgrade
             | NoQuorum { .. } => StatusCode::CONFLICT,
             KeyRevoked | KeyUnknown | KeyOfOtherUser => StatusCode::GONE,
             AgentConnected(_) | StillRunning(_) | StillInGroup | NoLeader | Store(_) => {

@@ -32,11 +32,6 @@ pub trait Leader: Debug + Send + Sync {
     /// Returns the state of each master.
     fn master_statuses(&self) -> Vec<MasterStatus>;
 
-    /// Returns whether a master runs release 0.2.
-    fn has_master_of_0_2(&self) -> bool {
-        self.master_statuses().iter().any(|master| master.release.starts_with("0.2."))
-    }
-
     /// Returns all agents, after all earlier changes. The cost grows with the cluster.
     async fn agents(&self) -> Result<Agents, AuthorityError>;
 

@@ -166,7 +166,7 @@ impl Records {
         check(claim.hostname)?;
         let Err(error) = check(claim.ip) else { return Ok(None) };
 
-        // Masters of 0.2 accepted any address, and a refusal would cost such an agent its tasks.
+        // A returning agent may have stored any address, and a refusal would cost it its tasks.
         // The source is the second choice, because it may be a NAT gateway.
         let replacement: IpAddr = claim.hostname.parse().unwrap_or(evidence.source());
         if claim.is_returning && check(&replacement.to_string()).is_ok() {

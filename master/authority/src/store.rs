@@ -119,10 +119,7 @@ impl Store {
 
     async fn load(&self) -> Result<Arc<Mutex<Records>>> {
         let mut records = self.read().await?;
-        // A leader of 0.2 could not read the record of a restore.
-        if let Some(restore) = Restore::detect(now(), &records, self.leader.restore_id())
-            && !self.leader.has_master_of_0_2()
-        {
+        if let Some(restore) = Restore::detect(now(), &records, self.leader.restore_id()) {
             let mut changes = vec![Change::Restore(restore.clone())];
             changes.extend(restore.repeat_removals(now(), &records, &self.roster.snapshot()));
             self.write(&mut records, changes).await?;

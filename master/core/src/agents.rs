@@ -275,11 +275,7 @@ impl Master {
         let Some(agent) = self.agents.get(id) else { return Position(0) };
 
         let drain = agent.drain;
-        let unconfirmed_since_unix_ns = if self.supports_unconfirmed_agents() {
-            self.conditions.get(id).unconfirmed_since_unix_ns
-        } else {
-            None
-        };
+        let unconfirmed_since_unix_ns = self.conditions.get(id).unconfirmed_since_unix_ns;
         let record = AgentRecord {
             info: Some(agent.info.clone()),
             state: state as i32,

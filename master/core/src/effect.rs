@@ -162,8 +162,6 @@ pub enum ViewChange {
         /// True if the master's probes do not reach the agent's port.
         port_blocked: bool,
         volume_drivers: Vec<v1::VolumeDriverGrant>,
-        /// True for an agent of 0.2.
-        lacks_volume_views: bool,
     },
     /// An agent unregistered, or was unreachable or gone for so long that it was pruned from the
     /// registry.

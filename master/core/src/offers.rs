@@ -114,9 +114,7 @@ fn offer_message(
             .map(|(executor, _)| executor.into())
             .collect(),
         unavailability,
-        lacks_cluster_network: None,
         volume_drivers: agent.volume_drivers(&allocation.role),
-        lacks_volume_views: (!agent.supports_volume_views()).then_some(true),
         allowed_host_paths: agent.info().allowed_host_paths.clone(),
         machine_name: agent.info().machine_name.clone(),
         architecture: agent.info().architecture.clone(),

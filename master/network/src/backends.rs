@@ -74,14 +74,8 @@ pub(crate) fn stable_address(
     // No agent follows more roles.
     let roles = roles.into_iter().take(FOLLOWED_ROLES_MAX).map(str::to_owned).collect();
 
-    let mut entry =
-        StableAddress { address, ports: ports.collect(), roles, ..StableAddress::default() };
-    if claims.iter().any(|claim| claim.published.needs_udp) {
-        entry.udp_names = names(name, claims);
-    } else {
-        entry.names = names(name, claims);
-    }
-    entry
+    let names = names(name, claims);
+    StableAddress { address, names, ports: ports.collect(), roles, ..StableAddress::default() }
 }
 
 /// Returns all names of a stable address, beginning with its cluster name.

@@ -114,7 +114,6 @@ impl Settings {
             stable_range: self.stable_range().to_string(),
             port: self.tunnel.map_or(0, |tunnel| tunnel.port.into()),
             isolate_roles: self.isolate_roles,
-            lacks_segments: false,
             vip_ranges: self.vip_ranges.iter().map(ToString::to_string).collect(),
         }
     }

@@ -176,7 +176,7 @@ impl Subnets {
         }
 
         // Other agents send their packets to this address, and trust the packets that come from it.
-        // A tunnel that a master of 0.2 has accepted keeps working.
+        // A stored tunnel keeps working.
         let current = self.assigned.get(agent.id).and_then(|subnet| stored(records, *subnet));
         let is_unchanged = current.is_some_and(|record| record.address == address.to_bits());
         if !is_unchanged && ![agent.address, agent.peer].contains(&Some(address.into())) {

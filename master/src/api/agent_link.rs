@@ -230,19 +230,25 @@ async fn forward(incoming: &mut Incoming) -> Result<(), Status> {
 #[derive(Debug, thiserror::Error)]
 #[error(
     "the agent's release is older than {OLDEST_RELEASE}, the oldest that this master supports; \
-     install Mezzo {OLDEST_RELEASE} on the agent's machine"
+     install the masters' release on the agent's machine, whose tasks keep running"
 )]
 struct AgentTooOld;
 
-/// Refuses the registration of an agent from before [`OLDEST_RELEASE`], which reports no release.
-/// The agent keeps its tasks, and tries again.
+/// Refuses the registration of an agent from before [`OLDEST_RELEASE`]. The agent keeps its tasks,
+/// and tries again.
 fn check_release(message: &AgentToMaster) -> Result<(), AgentTooOld> {
     if let Some(agent_to_master::Message::Register(register)) = &message.message
-        && register.release.is_empty()
+        && minor_release(&register.release) < minor_release(OLDEST_RELEASE)
     {
         return Err(AgentTooOld);
     }
     Ok(())
+}
+
+/// Returns the first two numbers of a release. The earliest agents report no release.
+fn minor_release(release: &str) -> Option<(u32, u32)> {
+    let mut numbers = release.split('.').map(str::parse);
+    Some((numbers.next()?.ok()?, numbers.next()?.ok()?))
 }
 
 /// Checks the host name and the address in the registrations of one connection.

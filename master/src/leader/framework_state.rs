@@ -71,10 +71,7 @@ impl<L: Log> Leader<L> {
     pub(super) fn call_state(&mut self, StateCall { principal, call, answer, .. }: StateCall) {
         let now = self.clock.now();
         self.frameworks.state.set_shortage(self.log.shortage());
-        let mut result = self.change_state(|state| state.call(now, principal.as_deref(), call));
-        if let Ok(response) = &mut result {
-            self.add_support_for_segments(&mut response.network);
-        }
+        let result = self.change_state(|state| state.call(now, principal.as_deref(), call));
 
         self.collect_effects();
         let lease = result.as_ref().ok().and_then(|response| response.lease.as_ref());

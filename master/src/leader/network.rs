@@ -49,9 +49,7 @@ impl<L: Log> Leader<L> {
         match call {
             NetworkCall::Get(request, answer) => {
                 self.refresh_network();
-                let mut response = self.frameworks.network.describe(&self.core, &request);
-                self.add_support_for_segments(&mut response.settings);
-                answer.send(response).ok();
+                answer.send(self.frameworks.network.describe(&self.core, &request)).ok();
             }
             NetworkCall::Update(request, answer) => {
                 state.set_shortage(log.shortage());
@@ -65,13 +63,6 @@ impl<L: Log> Leader<L> {
                 let accepted = network.report(core, &watcher, &request);
                 answer.send(accepted.map(|()| feeds.follow(request.roles))).ok();
             }
-        }
-    }
-
-    /// Completes the settings in a response, so that schedulers can refuse segments early.
-    pub(super) fn add_support_for_segments(&self, settings: &mut Option<NetworkSettings>) {
-        if let Some(settings) = settings {
-            settings.lacks_segments = !self.core.supports_segments();
         }
     }
 

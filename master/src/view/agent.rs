@@ -86,7 +86,6 @@ pub(super) struct AgentFacts {
     pub(super) condition: Option<v1::AgentCondition>,
     pub(super) port_blocked: bool,
     pub(super) volume_drivers: Vec<v1::VolumeDriverGrant>,
-    pub(super) lacks_volume_views: bool,
     pub(super) encoded: OnceLock<Bytes>,
 }
 
@@ -142,7 +141,6 @@ impl AgentFacts {
             disconnected_time: disconnected.then(|| time(self.since_unix_ns)),
             port_blocked: self.port_blocked.then_some(true),
             volume_drivers: self.volume_drivers.clone(),
-            lacks_volume_views: self.lacks_volume_views.then_some(true),
             ..get_agents::Agent::default()
         }
     }

@@ -207,7 +207,6 @@ impl State {
                 condition,
                 port_blocked,
                 volume_drivers,
-                lacks_volume_views,
             } => self.put_agent(AgentFacts {
                 info,
                 version,
@@ -221,7 +220,6 @@ impl State {
                 condition,
                 port_blocked,
                 volume_drivers,
-                lacks_volume_views,
                 encoded: OnceLock::new(),
             }),
             ViewChange::AgentRemoved(id) => self.remove_agent(&id),

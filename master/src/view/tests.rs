@@ -67,7 +67,6 @@ fn agent(id: &str, state: AgentState) -> ViewChange {
         condition: None,
         port_blocked: false,
         volume_drivers: Vec::new(),
-        lacks_volume_views: false,
     }
 }
 

@@ -63,7 +63,7 @@ pub struct LoginRow {
     pub name: Option<String>,
     /// `None` while the owner lacks all rights of a CI login.
     pub rights: Option<Rights>,
-    /// Unix time in seconds; `None` for a login from 0.2.
+    /// Unix time in seconds; `None` if the login's origin is not stored.
     pub created_at: Option<u64>,
     /// The address from which the login was created.
     pub created_from: Option<String>,

@@ -148,7 +148,6 @@ fn next_report(node: &Node) -> Report {
         unreached,
         traffic: node.router.take_activity().into_iter().map(route_traffic).collect(),
         samples: node.comparisons.take_samples(),
-        holds_requests: true,
         passes_tls: true,
     }
 }

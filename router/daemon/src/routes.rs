@@ -16,7 +16,7 @@ pub(crate) use self::table::table_key;
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct AppRoutes {
     rules: Vec<Rule>,
-    /// The top-level role; `None` in the routes from a leader or a router of 0.2.
+    /// The top-level role; old files of routes lack it.
     #[serde(skip_serializing_if = "Option::is_none")]
     role: Option<String>,
     /// The backends whose agents do not answer.

@@ -152,7 +152,7 @@ mod tests {
 
     use super::*;
 
-    /// A file that 0.2 can read. That release writes no `role`.
+    /// A file of the first format, in which `role` is optional.
     const SAMPLE: &str = r#"{
         "apps": { "/shop/db": { "role": "shop", "rules": [] }, "/web": { "suspects": ["a:1"], "rules": [
             { "host": "web", "path": "/api", "protocol": "https", "timeout": 5, "backends": ["a:1"] },

@@ -26,7 +26,7 @@ pub use report::{
 };
 pub use route::{RouteKey, RouteProtocol};
 pub use stream::{
-    CONFIRMATION, Checkpoint, ENDPOINTS_PATH, Endpoint, Endpoints, GREETING, KEEP_ALIVE,
-    ROUTER_STREAM, Rule, Update, WakeState,
+    CONFIRMATION, Checkpoint, ENDPOINTS_PATH, Endpoint, Endpoints, KEEP_ALIVE, ROUTER_STREAM, Rule,
+    Update, WakeState,
 };
 pub use timeout::Timeout;

@@ -54,9 +54,7 @@ pub struct Report {
     /// The responses of the apps whose releases are [compared](crate::Endpoints::comparison).
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub samples: Vec<Sample>,
-    /// Always true. Without this field, a leader of 0.2 would let no app fall asleep.
-    pub holds_requests: bool,
-    /// False for a router of 0.2, which ignores TLS routes.
+    /// True for each router that a leader accepts.
     pub passes_tls: bool,
 }
 

@@ -15,8 +15,6 @@ pub const ROUTER_STREAM: &str = "/mezzo/v1/endpoints?router=true";
 /// The line by which the leader confirms, after each renewal of its lease, that the updates so far
 /// are current. It is a comment, which other load balancers ignore.
 pub const CONFIRMATION: &str = ": current";
-/// The first line of the stream. Without it, a router of 0.2 would confirm its routes itself.
-pub const GREETING: &str = ": confirmations follow";
 
 /// Interval of the empty lines that keep proxies from closing a quiet stream.
 pub const KEEP_ALIVE: Duration = Duration::from_secs(10);
@@ -72,15 +70,15 @@ pub struct Checkpoint {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Endpoints {
     pub id: AppId,
-    /// The app's top-level role, which has a share of each router. A leader of 0.2 omits it.
+    /// The app's top-level role, which has a share of each router.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub role: Option<String>,
     /// The backends by host name, only of the HTTP routes without a path. Other load balancers read
-    /// this field, and a router of 0.2 refuses an event without it.
+    /// this field.
     pub routes: BTreeMap<String, Vec<String>>,
     /// The routes of all kinds but TLS.
     pub rules: Vec<Rule>,
-    /// The TLS routes. A router of 0.2 would refuse an event that has them in `rules`.
+    /// The TLS routes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub passthrough: Vec<Rule>,
     /// The backends whose agents do not answer.

@@ -456,7 +456,7 @@ fn open_scheduler_follows_rules_of_daemons() {
     let fixture = Fixture::start_with(options, &[]);
 
     for flag in ["--ip=0.0.0.0", "--credential=/dev/null"] {
-        let refused = fixture.cluster.mezzo(&["marathon", flag]).expect("mezzo should run");
+        let refused = fixture.cluster.mezzo(&["app-scheduler", flag]).expect("mezzo should run");
         assert!(
             String::from_utf8_lossy(&refused.stderr).contains("without authentication"),
             "{refused:?}"

@@ -45,6 +45,27 @@ fn update_on_a_full_disk_leaves_the_instance_running_until_space_is_free() -> Re
 }
 
 #[test]
+fn restart_leaves_the_instance_running_while_its_volume_is_missing() -> Result<()> {
+    let fixture = Fixture::start();
+    run(&fixture, "app create db --mount data:data --wait -- sleep 9999");
+    run(&fixture, "app create other --mount files:files --wait -- sleep 9999");
+
+    let volumes = fixture.cluster.agent_work_dir().join("volumes/roles/marathon");
+    let mut paths = std::fs::read_dir(&volumes)?.flatten().map(|entry| entry.path());
+    let volume = paths.find(|path| path.file_name().unwrap().to_str().unwrap().contains("data"));
+    let volume = volume.unwrap();
+    let away = volumes.with_file_name("away");
+    std::fs::rename(&volume, &away)?;
+
+    run(&fixture, "app restart other --wait");
+    assert_waits(&fixture, "app restart db", "of the persistent volume is missing");
+
+    std::fs::rename(&away, &volume)?;
+    fixture.wait_until_deployed();
+    Ok(())
+}
+
+#[test]
 fn update_to_an_unknown_user_leaves_the_instance_running() {
     let fixture = Fixture::start();
     run(&fixture, "app create db --mount data:data --wait -- sleep 9999");

@@ -13,25 +13,6 @@ use crate::setup::EXAMPLE_PACKAGE;
 /// The fields with a definition, or with keys that a user or a package has chosen.
 const FREE_FIELDS: &[&str] = &["app", "old", "new", "parameters", "endpoints", "files"];
 
-/// The times in seconds that Mezzo 0.2 has printed, and their successors. This list never grows.
-const OLD_TIMES: &[(&str, &str)] = &[
-    ("added", "added_at"),
-    ("created_unix_seconds", "created_at"),
-    ("expires", "expires_at"),
-    ("joined", "joined_at"),
-    ("last_success", "last_success_at"),
-    ("last_used", "last_used_at"),
-    ("modified_unix_seconds", "modified_at"),
-    ("registered", "registered_at"),
-    ("silent_since", "last_answer_at"),
-    ("since", "changed_at"),
-    ("start", "starts_at"),
-    ("started", "started_at"),
-    ("time", "reported_at"),
-    ("timestamp", "denied_at"),
-    ("timestamp", "measured_at"),
-];
-
 /// A number this close to the present counts as a time. A year covers the expiry of logins.
 const NEAR_SECONDS: f64 = 366.0 * 86_400.0;
 
@@ -57,14 +38,7 @@ fn check_field(fields: &Map<String, Value>, key: &str) -> Result<()> {
     if FREE_FIELDS.contains(&key) {
         return Ok(());
     }
-    if key.contains(char::is_uppercase) {
-        let has_twin = fields.keys().any(|other| other != key && camel_case(other) == key);
-        ensure!(has_twin, "the key is not in snake case");
-        return Ok(());
-    }
-    if OLD_TIMES.iter().any(|(old, new)| *old == key && fields.contains_key(*new)) {
-        return Ok(());
-    }
+    ensure!(!key.contains(char::is_uppercase), "the key is not in snake case");
 
     match value {
         Value::Number(number) if !key.contains("bytes") => {
@@ -159,11 +133,9 @@ fn every_command_follows_the_rules() -> Result<()> {
     }
     ensure!(faults.is_empty(), "{}", faults.join("\n\n"));
 
-    // The fields of 0.2 and the user's own keys stay.
+    // The user's own keys stay.
     admin.run(&["app", "create", "idle", "--instances=0", "-e", "myKey=1", "--", "true"])?;
     assert!(admin.object(&["app", "show", "idle"])?["app"]["env"]["myKey"].is_string());
-    let instance = &admin.object(&["app", "show", "/shop/db"])?["instances"][0];
-    assert!(instance["startedAt"].is_string() && instance["started_at"] == instance["startedAt"]);
 
     for command in ["logs nap", "fs nap stdout", "run -- true", "app run idle -- true"] {
         let arguments = Vec::from_iter(["-o", "json"].into_iter().chain(command.split(' ')));

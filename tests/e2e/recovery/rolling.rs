@@ -5,7 +5,7 @@
 
 use mezzo_master_core::{NEWEST_FORMAT, OLDEST_FORMAT, OLDEST_RELEASE};
 use mezzo_proto::internal::v1::agent_link_client::AgentLinkClient;
-use mezzo_proto::internal::v1::{AgentToMaster, agent_to_master};
+use mezzo_proto::internal::v1::{AgentToMaster, Register, agent_to_master};
 use mezzo_sdk::v1::TaskState;
 use mezzo_tests_harness::{Cluster, Masters, Options};
 use nix::sys::signal::Signal;
@@ -98,16 +98,20 @@ fn master_cannot_be_held_at_the_format_of_an_unsupported_release() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn master_refuses_agent_that_reports_no_release() {
+async fn master_refuses_agents_of_old_releases() {
     let mut masters = Masters::prepare(1).expect("the master should be set up");
     masters.start(0, &[]).expect("the master should start");
     masters.leader().expect("the master should lead");
 
     let channel = tonic::transport::Channel::from_shared(format!("http://{}", masters.address(0)));
     let channel = channel.expect("a valid address").connect().await.expect("connects");
-    let message = Some(agent_to_master::Message::Register(Box::default()));
     let mut client = AgentLinkClient::new(channel);
-    let link = client.connect(tokio_stream::once(AgentToMaster { message })).await;
-    let refusal = link.expect("the link opens").into_inner().message().await.expect_err("refused");
-    assert!(refusal.message().contains(&format!("older than {OLDEST_RELEASE}")), "{refusal}");
+    for release in ["", "0.2.9"] {
+        let register = Register { release: release.to_owned(), ..Register::default() };
+        let message = Some(agent_to_master::Message::Register(Box::new(register)));
+        let link = client.connect(tokio_stream::once(AgentToMaster { message })).await;
+        let mut link = link.expect("the link opens").into_inner();
+        let refusal = link.message().await.expect_err("refused");
+        assert!(refusal.message().contains(&format!("older than {OLDEST_RELEASE}")), "{refusal}");
+    }
 }

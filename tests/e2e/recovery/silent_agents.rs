@@ -97,10 +97,10 @@ fn app_keeps_serving_while_all_agents_are_unreachable() -> Result<()> {
             let mut ready = site.instances("web")?;
             ready.retain(|instance| instance["state"] == "ready");
             for original in &originals {
-                let runs = inits.iter().any(|init| original["taskId"] == init.task);
+                let runs = inits.iter().any(|init| original["task_id"] == init.task);
                 let is_replaced = ready.iter().any(|instance| {
                     instance["index"] == original["index"]
-                        && instance["taskId"] != original["taskId"]
+                        && instance["task_id"] != original["task_id"]
                 });
                 if !runs && !is_replaced {
                     killed_early = Some(original);

@@ -75,7 +75,7 @@ fn deploy(ann: &Machine, registry: &Registry) -> Result<String> {
 fn task_of_app(ann: &Machine) -> Result<String> {
     let status: Value = serde_json::from_str(&ann.run(&words("app show db --output json"))?)?;
     ensure!(status["deployment"].is_null() && status["instances"][1].is_null(), "{status:#}");
-    Ok(serde_json::from_value(status["instances"][0]["taskId"].clone())?)
+    Ok(serde_json::from_value(status["instances"][0]["task_id"].clone())?)
 }
 
 fn roll_back_wrong_password(ann: &Machine) -> Result<()> {

@@ -153,7 +153,7 @@ mod suite {
         faults::kill(&cluster, &mut ledger, &nodes(&status, "server")[..1])?;
         ledger.operate(&cluster, "run ring repair")?;
         let status = cluster.status("ring")?;
-        assert!(status["last_success"]["cleanup"].is_number(), "{status}");
+        assert!(status["last_success_at"]["cleanup"].is_string(), "{status}");
         assert_eq!(nodes(&status, "server").len(), 3);
 
         cluster.mezzo("service update ring --set nodes=2")?;

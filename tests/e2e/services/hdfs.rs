@@ -33,7 +33,7 @@ mod suite {
         ledger.operate(&cluster, "update files --set datanodes=4")?;
         ledger.operate(&cluster, "node remove files datanode-0")?;
         let status = cluster.status("files")?;
-        assert!(status["last_success"]["balance"].is_number(), "{status}");
+        assert!(status["last_success_at"]["balance"].is_string(), "{status}");
         assert_eq!(nodes(&status, "datanode").len(), 3);
 
         for (kind, reason) in [("journalnode", "does not answer"), ("datanode", "is not ready")] {

@@ -86,7 +86,7 @@ fn print_command(user: &Machine) -> Result<String> {
     let shown = user.run(&words("app show web --output json"))?;
     assert!(!shown.contains("sesame"), "{shown}");
     let status: Value = serde_json::from_str(&shown)?;
-    let task = status["instances"][0]["taskId"].as_str().unwrap_or_default();
+    let task = status["instances"][0]["task_id"].as_str().unwrap_or_default();
     Ok(format!("exec {task} -- printenv HOST PASSWORD"))
 }
 

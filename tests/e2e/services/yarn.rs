@@ -107,7 +107,7 @@ mod suite {
 
         ledger.operate(&cluster, "run jobs smoke-test")?;
         let status = cluster.status("jobs")?;
-        assert!(status["last_success"]["smoke-test"].is_number(), "{status}");
+        assert!(status["last_success_at"]["smoke-test"].is_string(), "{status}");
         ledger.verify(&cluster)
     }
 

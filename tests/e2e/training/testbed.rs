@@ -95,7 +95,7 @@ impl Developer {
             let ready = Vec::from_iter(tasks.filter(|task| task["state"] == "ready").cloned());
 
             let is_whole = status["app"]["mezzo"]["job"]["gang"]["size"] == ready.len();
-            ensure!(is_whole && status["lastRun"]["attempt"] == attempt, "{status:#}");
+            ensure!(is_whole && status["last_run"]["attempt"] == attempt, "{status:#}");
             Ok(ready)
         })
     }
@@ -104,7 +104,7 @@ impl Developer {
     /// succeeded.
     pub(super) fn wait_for_success(&self, job: &str) -> Result<Value> {
         let run = retry(&format!("the end of {job}"), || {
-            let run = self.json(&format!("job show {job}"))?["lastRun"].take();
+            let run = self.json(&format!("job show {job}"))?["last_run"].take();
             ensure!(run["state"] != "active", "{run:#}");
             Ok(run)
         })?;

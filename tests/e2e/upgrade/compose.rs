@@ -3,7 +3,7 @@
 use std::fs;
 
 use anyhow::{Context, Result, ensure};
-use mezzo_tests_harness::{JoinedCluster, Machine, Registry, retry};
+use mezzo_tests_harness::{JoinedCluster, Machine, Registry, eventually, retry};
 
 use super::release::Release;
 use super::run;
@@ -14,7 +14,6 @@ x-service: &service
   image: IMAGE
   command: sleep 1d
   restart: always
-  network_mode: MODE
   stop_grace_period: 1s
   x-mezzo: {minHealthyTime: 1}
 services:
@@ -31,14 +30,6 @@ volumes:
   messages: {x-mezzo: {size: 32M}}
 ";
 
-/// The registry's format after the upgrade.
-#[derive(Clone, Copy)]
-enum Format {
-    /// The format of 0.2. It has no segments, so the services have no network.
-    Oldest,
-    Newest,
-}
-
 struct Project {
     laptop: Machine,
     agent: Machine,
@@ -49,48 +40,25 @@ struct Project {
 
 #[test]
 fn compose_project_keeps_its_data_and_is_isolated_by_force() -> Result<()> {
-    run_steps(
-        Format::Newest,
-        &[Project::create, Project::upgrade, Project::isolate, Project::replace_tasks],
-    )
-}
-
-#[test]
-fn compose_project_keeps_its_data_while_the_format_is_held_back() -> Result<()> {
-    run_steps(
-        Format::Oldest,
-        &[Project::create, Project::upgrade, Project::refuse_network, Project::apply_by_force],
-    )
-}
-
-#[test]
-fn compose_project_has_its_data_after_the_return_from_a_backup() -> Result<()> {
-    run_steps(Format::Newest, &[Project::create, Project::upgrade_and_return])
+    run_steps(&[Project::create, Project::upgrade, Project::isolate, Project::replace_tasks])
 }
 
 #[test]
 fn advised_commands_save_the_files_of_anonymous_volumes() -> Result<()> {
-    run_steps(Format::Newest, &[Project::create, Project::upgrade, Project::save_anonymous_volumes])
+    run_steps(&[Project::create, Project::upgrade, Project::save_anonymous_volumes])
 }
 
 /// Checks the data after each step.
-fn run_steps(format: Format, steps: &[fn(&mut Project) -> Result<()>]) -> Result<()> {
+fn run_steps(steps: &[fn(&mut Project) -> Result<()>]) -> Result<()> {
     let registry = Registry::start()?;
     let image = registry.push_busybox("busybox", "", &["--config.volume=/data"])?;
 
-    let (environment, file_text) = match format {
-        Format::Oldest => {
-            (&[("MEZZO_MASTER_CLUSTER_FORMAT_MAX", "6")][..], FILE.replace("MODE", "none"))
-        }
-        Format::Newest => (&[][..], FILE.replace("  network_mode: MODE\n", "")),
-    };
-    let mut cluster =
-        JoinedCluster::init_with_program(&Release::Oldest.program()?, &[], environment)?;
+    let mut cluster = JoinedCluster::init_with_program(&Release::Oldest.program()?, &[], &[])?;
     let agent = cluster.add_agent()?;
     registry.serve_to(&agent)?;
     let laptop = cluster.add_user("ann", &["--role", "shop"])?;
     let file = laptop.directory().join("compose.yaml");
-    fs::write(&file, file_text.replace("IMAGE", &image))?;
+    fs::write(&file, FILE.replace("IMAGE", &image))?;
 
     let apply = format!("app apply -f {} --wait --wait-timeout 60s", file.display());
     let mut project = Project { laptop, agent, cluster, apply };
@@ -109,16 +77,16 @@ impl Project {
         retry("the developer's access", || run(&self.laptop, "app ls"))?;
         run(&self.laptop, &self.apply)?;
 
-        self.laptop.set_program(&Release::Current.program()?);
         self.run_with_named_volumes("echo index-${MEZZO_INSTANCE_INDEX:?} >/data/note")
     }
 
     fn upgrade(&mut self) -> Result<()> {
         let tasks = self.agent.inits();
-        self.wait_for_refusal("the app scheduler is older")?;
         Release::Current.install(&mut self.cluster.first)?;
-        self.wait_for_refusal("finish the upgrade")?;
+        let is_refused = || self.agent.log().contains("install the masters' release").then_some(());
+        eventually("the refusal of the old agent", is_refused)?;
         Release::Current.install(&mut self.agent)?;
+        self.laptop.set_program(&Release::Current.program()?);
 
         self.wait_for_refusal("lose their files at cache:/data")?;
         self.wait_for_refusal("lose their files at db:/spool")?;
@@ -155,13 +123,6 @@ impl Project {
         run(&self.cluster.first, "app rm /blog/web --wait").map(drop)
     }
 
-    fn refuse_network(&mut self) -> Result<()> {
-        let script = "sed '/network_mode/d' compose.yaml | mezzo app apply -f - --force";
-        let error = format!("{:#}", self.laptop.script(script).err().context("the file passed")?);
-        ensure!(error.contains("still use the format of Mezzo 0.2"), "{error}");
-        Ok(())
-    }
-
     fn apply_by_force(&mut self) -> Result<()> {
         let plan = run(&self.laptop, &format!("{} --force --delete-data", self.apply))?;
         println!("{plan}");
@@ -191,44 +152,6 @@ impl Project {
             retry("the saved file", || run(&self.laptop, &check))?;
         }
         Ok(())
-    }
-
-    /// The backup has services with their own volumes, but their tasks now have views of these
-    /// volumes.
-    fn upgrade_and_return(&mut self) -> Result<()> {
-        let backup = self.cluster.first.directory().join("backup").display().to_string();
-        run(&self.cluster.first, &format!("log backup {backup}"))?;
-        self.upgrade()?;
-        self.apply_by_force()?;
-
-        let oldest = Release::Oldest.program()?;
-        let master = &mut self.cluster.first;
-        let work_dir = master.master_work_dir();
-        master.stop()?;
-        master.set_program(&oldest);
-        fs::remove_dir_all(&work_dir)?;
-        run(master, &format!("log restore {backup} --work-dir {}", work_dir.display()))?;
-        master.start_again()?;
-
-        self.laptop.set_program(&oldest);
-        self.wait_for_status("3 held")?;
-        for service in ["cache", "db", "queue"] {
-            self.wait_for_known_tasks(service)?;
-            run(&self.laptop, &format!("app adopt {service} --wait --wait-timeout 60s"))?;
-        }
-        Ok(())
-    }
-
-    /// A scheduler of 0.2 holds an adopted app again if it finds a further task.
-    fn wait_for_known_tasks(&self, service: &str) -> Result<()> {
-        let mut containers = self.agent.inits();
-        containers.retain(|container| container.task.starts_with(&format!("shop_{service}.")));
-
-        retry("the scheduler's list of the running tasks", || {
-            let app = run(&self.laptop, &format!("app show {service} --output json"))?;
-            ensure!(containers.iter().all(|container| app.contains(&container.task)), "{app}");
-            Ok(())
-        })
     }
 
     fn replace_tasks(&mut self) -> Result<()> {
@@ -266,14 +189,6 @@ impl Project {
         retry("the refusal of the file", || {
             let error = self.laptop.error_of(&Vec::from_iter(self.apply.split(' ')))?;
             ensure!(error.contains(text), "{error}");
-            Ok(())
-        })
-    }
-
-    fn wait_for_status(&self, text: &str) -> Result<()> {
-        retry("the status", || {
-            let status = String::from_utf8(self.laptop.mezzo(&["status"])?.stdout)?;
-            ensure!(status.contains(text), "{status}");
             Ok(())
         })
     }

@@ -29,7 +29,7 @@ impl Marathon {
 
         let mut command = Command::new(binary("mezzo")?);
         // The alias also works with release 0.2, against which benchmarks compare.
-        command.args(["marathon", "--master", masters, "--port=0"]).args(flags);
+        command.args(["app-scheduler", "--master", masters, "--port=0"]).args(flags);
         command.arg(format!("--router-port={}", router.port()));
         let child =
             command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(log.reopen()?).spawn()?;

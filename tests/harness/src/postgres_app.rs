@@ -53,7 +53,7 @@ impl PostgresApp {
         let address = format!("{host}:{}", instance["ports"][0]);
 
         cluster.as_client(|| retry(name, || http_request(&address, "app", "GET", "/", "")))?;
-        Ok(Self { name: name.to_owned(), address, task: instance["taskId"].clone() })
+        Ok(Self { name: name.to_owned(), address, task: instance["task_id"].clone() })
     }
 
     /// Lets the app execute and commit `sql`. An error contains the driver's message.
@@ -78,7 +78,7 @@ impl PostgresApp {
     /// Fails unless the app still has its first task.
     pub fn check_never_restarted(&self, cluster: &JoinedServiceCluster) -> Result<()> {
         let instance = instance(cluster, &self.name)?;
-        ensure!(instance["taskId"] == self.task, "{} has restarted: {instance}", self.name);
+        ensure!(instance["task_id"] == self.task, "{} has restarted: {instance}", self.name);
         Ok(())
     }
 

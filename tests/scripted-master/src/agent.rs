@@ -18,8 +18,6 @@ pub struct Agent {
     pub region: Option<&'static str>,
     /// True if the agent lacks the volume driver `ebs`.
     pub lacks_driver: bool,
-    /// True for an agent of 0.2, on which a task with a view fails.
-    pub lacks_views: bool,
     pub allowed_host_path: Option<&'static str>,
     pub container_policy: Option<v1::ContainerPolicy>,
     /// The maintenance window that offers announce.
@@ -81,7 +79,6 @@ impl Agent {
             architecture: info.architecture,
             container_policy: info.container_policy,
             volume_drivers: Vec::from_iter((!self.lacks_driver).then(|| "ebs".to_owned())),
-            lacks_volume_views: self.lacks_views.then_some(true),
             allowed_host_paths: info.allowed_host_paths,
             allocation_info: Some(v1::resource::AllocationInfo { role: Some(role.to_owned()) }),
             ..Default::default()
@@ -106,7 +103,6 @@ impl Agent {
             total_resources: total.unallocated().to_proto(),
             allocated_resources: total.without(&self.free).to_proto(),
             volume_drivers: Vec::from_iter((!self.lacks_driver).then_some(driver)),
-            lacks_volume_views: self.lacks_views.then_some(true),
             ..Default::default()
         }
     }

@@ -586,7 +586,7 @@ impl<I> Master<I> {
     }
 
     fn can_mount(&self, agent: usize, view: &View) -> bool {
-        !self.agents[agent].lacks_views && self.has_volume(agent, &view.volume)
+        self.has_volume(agent, &view.volume)
     }
 
     fn apply(&mut self, agent: usize, operation: &Operation) {

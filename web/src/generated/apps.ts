@@ -108,7 +108,6 @@ export type Apply = {
   defaults?: DefaultSet;
   force: boolean;
   dryRun: boolean;
-  needsHostIp: boolean;
   remove?: Array<PathId>;
   pendingSecrets?: Array<string>;
   message?: string;

@@ -114,18 +114,11 @@ export function LogViewer({ tasks, children }: { tasks: LogTask[]; children?: Re
 function Failures({ failures }: { failures: LogFailure[] }) {
   const [first] = failures;
   if (!first) return null;
-  // An agent of 0.2 serves only the files.
-  const outdated = failures.filter(({ error }) => error.status === 501).map(({ task }) => task);
   return (
-    <>
-      <Notice tone="warning">
-        {failures.length > 1 && `${formatCount(failures.length, "task")} are missing. `}
-        Cannot read the output on {first.task.hostname}: {first.error.message}
-      </Notice>
-      {outdated.length > 0 && (
-        <FileTail label="Output without times" tasks={outdated} paths={STREAMS} />
-      )}
-    </>
+    <Notice tone="warning">
+      {failures.length > 1 && `${formatCount(failures.length, "task")} are missing. `}
+      Cannot read the output on {first.task.hostname}: {first.error.message}
+    </Notice>
   );
 }
 

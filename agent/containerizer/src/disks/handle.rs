@@ -1,6 +1,7 @@
 //! [`Disks`]: the disk usage and the limits of all containers and volumes.
 
 use std::collections::{BTreeSet, HashMap};
+use std::ffi::OsStr;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -121,6 +122,14 @@ impl Disks {
     /// Lists the persistent and the named volumes.
     pub fn volumes(&self) -> Vec<VolumeUsage> {
         self.volumes.all().iter().map(|volume| volume.usage()).collect()
+    }
+
+    /// Returns the directories of the persistent volumes with these ids.
+    pub(crate) fn directories_of(&self, persistence_ids: &[String]) -> Vec<PathBuf> {
+        let ids = BTreeSet::from_iter(persistence_ids.iter().map(OsStr::new));
+        let persistent = self.volumes.all().into_iter().filter(|volume| volume.is_persistent());
+        let paths = persistent.map(|volume| volume.path.clone());
+        paths.filter(|path| path.file_name().is_some_and(|name| ids.contains(name))).collect()
     }
 
     /// Returns the bytes that tasks can still write to the file system of a persistent volume,

@@ -17,7 +17,7 @@ use crate::image_preparer::ImagePreparer;
 use crate::isolators::{BoxError, ContainerDemand};
 use crate::shared::Shared;
 use crate::visibility::private_paths;
-use crate::volumes::{Creation, HostPathError};
+use crate::volumes::{Creation, HostPathError, ViewedVolume};
 use crate::{ContainerizerConfig, blocking};
 
 /// The user `nobody`. A check as this user reveals only facts that every task could find out.
@@ -46,6 +46,7 @@ pub(crate) async fn check(
     let user = if request.has_user_namespace() { user } else { None };
     blocking::spawn(move || {
         check_machine(&shared, &role, &launch, &request)?;
+        check_volumes(&shared, &launch)?;
         check_mounts(&shared, &request, user.as_ref())
     })
     .await?
@@ -94,6 +95,14 @@ fn check_machine(
 
     for (_, volume) in request.external_volumes() {
         shared.external_volumes.authorize(role, volume)?;
+    }
+    Ok(())
+}
+
+/// Checks that the volumes have their directories. A running task may outlive them. Blocks.
+fn check_volumes(shared: &Shared, launch: &LaunchCheck) -> Result<(), BoxError> {
+    for directory in shared.disks.directories_of(&launch.persistence_ids) {
+        ViewedVolume::open(&directory)?;
     }
     Ok(())
 }

@@ -76,9 +76,7 @@ impl Core {
             answers_heartbeats: true,
             // The shell prepares images, and sets this field.
             prepares_images: false,
-            resizes_tasks: true,
             lacks_secret_resolver: !self.config.resolves_secrets,
-            supports_cluster_network: true,
             volume_drivers: self.config.volume_drivers.clone(),
             shutting_down: self.shutdown.is_some(),
             problems: self.problems.report(),

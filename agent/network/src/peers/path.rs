@@ -3,7 +3,7 @@
 //! | The peer | Its answer to a probe | Verdict |
 //! |---|---|---|
 //! | works | the agent's echo | passes |
-//! | restarts its agent, or runs 0.2 | the kernel's refusal | passes |
+//! | restarts its agent | the kernel's refusal | passes |
 //! | is frozen, off, cut off, or has booted without its agent | none | fails |
 
 use serde::{Deserialize, Serialize};

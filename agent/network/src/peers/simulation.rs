@@ -15,7 +15,7 @@ enum Condition {
     Lossy,
     /// The peer's answers are late, and this agent stalls.
     Busy,
-    /// The peer's agent is stopped, or runs 0.2.
+    /// The peer's agent is stopped.
     Refusing,
     Broken(PathFault),
 }

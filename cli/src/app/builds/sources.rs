@@ -3,7 +3,6 @@
 use std::io;
 use std::sync::Arc;
 
-use hyper::StatusCode;
 use mezzo_apps_compose::ImageEntry;
 use mezzo_apps_model::PathId;
 use mezzo_apps_model::built::{ImageLookup, SourceQuery};
@@ -13,7 +12,7 @@ use tokio::task::spawn_blocking;
 use super::archive::Summary;
 use super::build_input::{BuildInput, SourceError};
 use super::builder::{Builder, BuilderFlags};
-use crate::app::client::{Client, RequestError};
+use crate::app::client::Client;
 use crate::output::failure::{Failure, note};
 
 /// A build whose local files have been read once.
@@ -119,15 +118,8 @@ impl Sources {
             source_hash: self.summary.hash.clone(),
             app: self.app.clone(),
         };
-        let mut lookup = match client.find_built_image(&query).await {
-            Ok(lookup) => lookup,
-            Err(RequestError::Refused(StatusCode::NOT_FOUND, _)) => {
-                return Err(Failure::new("the app scheduler is older than Mezzo 0.3")
-                    .context(&action)
-                    .hint("upgrade the cluster, or name an image from a registry"));
-            }
-            Err(error) => return Err(Failure::from(error).context(&action)),
-        };
+        let lookup = client.find_built_image(&query).await;
+        let mut lookup = lookup.map_err(|error| Failure::from(error).context(&action))?;
 
         if self.input.request().no_cache || self.input.request().pull {
             lookup.image = None;

@@ -199,8 +199,6 @@ async fn role_of(
         Apply { definition: probe.to_json(), dry_run: true, force: true, ..Apply::default() };
 
     let mut plan = client.submit(&format!("{PREFIX}/apply"), request).await?;
-    plan.roles.remove(id).ok_or_else(|| {
-        Failure::new(format!("the app scheduler does not report the role of {id}"))
-            .hint("upgrade the app scheduler")
-    })
+    let role = plan.roles.remove(id);
+    role.ok_or_else(|| Failure::new(format!("the app scheduler does not report the role of {id}")))
 }

@@ -1,12 +1,11 @@
 //! `--route` for Compose files, and the questions about ports that a translation leaves open.
 
-use hyper::StatusCode;
 use mezzo_apps_compose::{RouteRequest, Routing, Translation};
 use mezzo_apps_model::api::PREFIX;
 use mezzo_apps_model::routing::ProjectRouting;
 use mezzo_sdk::v1::master::response::get_agents::Agent;
 
-use crate::app::client::{Client, RequestError};
+use crate::app::client::Client;
 use crate::app::defaults::Defaults;
 use crate::output::failure::{Failure, note};
 use crate::output::quantity::has_port;
@@ -53,11 +52,7 @@ pub(super) async fn ask_scheduler(
         path = format!("{path}&role={role}");
     }
 
-    match client.get(&path).await {
-        // The dry run explains that a scheduler of Mezzo 0.2 needs an upgrade.
-        Err(RequestError::Refused(StatusCode::NOT_FOUND, _)) => Ok(ProjectRouting::default()),
-        answer => Ok(answer?),
-    }
+    Ok(client.get(&path).await?)
 }
 
 /// Notes the agents' ports that the project wants, but cannot get.

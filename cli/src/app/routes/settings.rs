@@ -51,7 +51,7 @@ pub(crate) async fn router_settings(
         None => client.get(&path).await?,
     };
     let domain = settings.domain.as_deref().unwrap_or("none");
-    show::print_with_old_keys(
+    show::print(
         &client,
         &settings,
         &format!("TCP ports: {}\nDomain: {domain}\n", settings.tcp_ports),

@@ -26,6 +26,7 @@ struct VersionRow<'a> {
     name: &'a str,
     version: u64,
     created_at: Timestamp,
+    #[serde(skip)]
     created_unix_seconds: u64,
     /// Null in a cluster without authentication.
     author: Option<&'a str>,

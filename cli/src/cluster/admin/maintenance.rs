@@ -242,6 +242,7 @@ struct ScheduleRow {
     machine: String,
     starts_at: Timestamp,
     /// Seconds since 1970.
+    #[serde(skip)]
     start: f64,
     /// Length of the window; null means unlimited.
     duration_seconds: Option<f64>,

@@ -34,7 +34,7 @@ pub(super) struct Ports {
     ip: IpAddr,
     http: u16,
     https: u16,
-    /// A second HTTP port, which only `mezzo cluster add-router` of 0.2 has set.
+    /// A second HTTP port, which no command sets any more.
     former_http: Option<u16>,
 }
 

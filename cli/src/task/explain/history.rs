@@ -15,6 +15,7 @@ use crate::output::{Row, json};
 pub(super) struct StatusRow {
     /// State in Mesos' spelling, such as `TASK_RUNNING`.
     state: &'static str,
+    #[serde(skip)]
     time: Option<f64>,
     reported_at: Option<Timestamp>,
     exit_code: Option<u8>,

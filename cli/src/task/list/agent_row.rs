@@ -14,7 +14,7 @@ use crate::output::narrow::{self, NarrowRow};
 use crate::output::{Row, json, quantity};
 use crate::task::list::amount;
 
-/// The JSON form of an agent. Times without `_at` are seconds since 1970.
+/// The JSON form of an agent.
 #[derive(Debug, Serialize)]
 pub(crate) struct AgentRow {
     agent_id: String,
@@ -42,13 +42,11 @@ pub(crate) struct AgentRow {
     problems: Vec<Problem>,
     /// Time at which the state was entered, if the master reports it. For a suspect agent, the time
     /// of its last answer, and for a drained agent, the start of the drain.
-    since: Option<f64>,
     changed_at: Option<Timestamp>,
     /// The version of Mesos' API.
     version: Option<String>,
     /// The release of Mezzo; null if unknown.
     release: Option<String>,
-    registered: Option<f64>,
     registered_at: Option<Timestamp>,
     cpus: f64,
     cpus_allocated: f64,
@@ -101,7 +99,6 @@ impl AgentRow {
             state,
             version: Some(agent.version.clone()).filter(|version| !version.is_empty()),
             release: agent.release.clone(),
-            registered,
             registered_at: registered.map(json::time),
             cpus: quantity::scalar(total, "cpus"),
             cpus_allocated: quantity::scalar(allocated, "cpus"),
@@ -133,11 +130,9 @@ impl AgentRow {
             state: "recovering",
             cause: None,
             problems: Vec::new(),
-            since: None,
             changed_at: None,
             version: None,
             release: None,
-            registered: None,
             registered_at: None,
             cpus: quantity::scalar(&info.resources, "cpus"),
             cpus_allocated: 0.0,
@@ -166,7 +161,7 @@ impl AgentRow {
 
     fn with_since(self, since: Option<f64>, now: f64) -> Self {
         let age_seconds = since.map(|since| now - since);
-        AgentRow { since, changed_at: since.map(json::time), age_seconds, ..self }
+        AgentRow { changed_at: since.map(json::time), age_seconds, ..self }
     }
 
     /// Replaces the state with the agent's condition, which is more urgent than a drain or a lost
@@ -308,7 +303,7 @@ mod tests {
         assert_eq!(&cells[..5], ["a-1", "node1:5051", "active", "12s", "0.5 of 4"]);
         let json = serde_json::to_value(&row).expect("json");
         assert_eq!((&json["cpus"], &json["cpus_allocated"]), (&4.0.into(), &0.5.into()));
-        assert_eq!(json["registered"], 5.0);
+        assert_eq!(json["registered_at"], "1970-01-01T00:00:05.000Z");
     }
 
     #[test]
@@ -338,11 +333,11 @@ mod tests {
         let disconnected_time = Some(v1::TimeInfo { nanoseconds: 9_000_000_000 });
         let disconnected = Agent { active: false, disconnected_time, ..agent() };
         let row = AgentRow::registered(&disconnected, 10.0);
-        assert_eq!((row.state, row.since, row.age_seconds), ("disconnected", Some(9.0), Some(1.0)));
+        assert_eq!((row.state, row.age_seconds), ("disconnected", Some(1.0)));
 
         let unreachable = Away { agent_info: agent().agent_info, since: disconnected_time };
         let row = AgentRow::unreachable_or_gone(&unreachable, "unreachable", 10.0);
-        assert_eq!((row.state, row.since, row.age_seconds), ("unreachable", Some(9.0), Some(1.0)));
+        assert_eq!((row.state, row.age_seconds), ("unreachable", Some(1.0)));
         assert_eq!(AgentRow::recovered(&agent().agent_info).state, "recovering");
     }
 }

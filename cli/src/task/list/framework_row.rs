@@ -32,7 +32,6 @@ pub(crate) struct FrameworkRow {
     /// - `completed`: removed
     state: &'static str,
     failover_timeout_seconds: f64,
-    registered: Option<f64>,
     registered_at: Option<Timestamp>,
     active_tasks: usize,
     cpus_allocated: f64,
@@ -71,7 +70,6 @@ impl FrameworkRow {
             webui_url: info.webui_url.clone(),
             state: state(framework, completed),
             failover_timeout_seconds: info.failover_timeout(),
-            registered,
             registered_at: registered.map(json::time),
             cpus_allocated: quantity::scalar(&framework.allocated_resources, "cpus"),
             mem_mb_allocated: quantity::scalar(&framework.allocated_resources, "mem"),
@@ -169,6 +167,6 @@ mod tests {
         assert_eq!(cells, ["f-1", "web", "nobody", "*", "active", "-", "3", "0", "0 B"]);
         let json = serde_json::to_value(&row).expect("json");
         assert_eq!(json["failover_timeout_seconds"], 60.0);
-        assert_eq!(json["registered"], serde_json::Value::Null);
+        assert_eq!(json["registered_at"], serde_json::Value::Null);
     }
 }

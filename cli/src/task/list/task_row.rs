@@ -24,7 +24,7 @@ use crate::task::waiting::WaitingTasks;
 /// text.
 const DETAILS_MAX: usize = 80;
 
-/// The JSON form of a task. Times are seconds since 1970.
+/// The JSON form of a task.
 #[derive(Debug, Default, Serialize)]
 pub(crate) struct TaskRow {
     task_id: String,
@@ -35,7 +35,6 @@ pub(crate) struct TaskRow {
     /// offer.
     state: &'static str,
     /// Time of the last answer of a suspect agent. `state` is then only the last known state.
-    silent_since: Option<f64>,
     last_answer_at: Option<Timestamp>,
     framework_id: String,
     agent_id: String,
@@ -62,11 +61,11 @@ pub(crate) struct TaskRow {
     /// Latest result of the task's Mesos `CheckInfo` check, which is separate from the health
     /// check: the exit code, the HTTP status, or whether TCP connected.
     check: Option<String>,
-    /// Time at which the state was entered.
+    /// Time at which the state was entered, in seconds since 1970.
+    #[serde(skip)]
     since: Option<f64>,
     changed_at: Option<Timestamp>,
     /// Time of the first `TASK_RUNNING` status.
-    started: Option<f64>,
     started_at: Option<Timestamp>,
     exit_code: Option<u8>,
     signal: Option<u8>,
@@ -109,7 +108,6 @@ impl TaskRow {
             name: task.name.clone(),
             pod: pod_of(task).map(str::to_owned),
             state: state_name(task.state),
-            silent_since: None,
             last_answer_at: None,
             framework_id: task.framework_id.value.clone(),
             agent_id: task.agent_id.value.clone(),
@@ -133,7 +131,6 @@ impl TaskRow {
             check: running.and_then(|status| status.check_status.as_ref()).and_then(check_result),
             since,
             changed_at: since.map(json::time),
-            started,
             started_at: started.map(json::time),
             exit_code: match exit {
                 Some(ProcessExit::Exited(code)) => Some(code),
@@ -170,7 +167,6 @@ impl TaskRow {
     pub(crate) fn with_silence(self, silence: Option<Silence<'_>>, now: f64) -> Self {
         let Some(silence) = silence else { return self };
         TaskRow {
-            silent_since: Some(silence.since),
             last_answer_at: Some(json::time(silence.since)),
             age_seconds: Some(now - silence.since),
             message: Some(silence.to_string()),
@@ -240,7 +236,7 @@ impl TaskRow {
     }
 
     fn state_word(&self) -> String {
-        match self.silent_since {
+        match self.last_answer_at {
             Some(_) => "unknown".to_owned(),
             None => self.state.trim_start_matches("TASK_").to_lowercase(),
         }
@@ -290,7 +286,7 @@ impl TaskRow {
     fn details(&self) -> String {
         let message = || shortened(self.message.as_deref().unwrap_or_default());
         let has_ended = TaskState::from_str_name(self.state).is_some_and(is_terminal);
-        if self.silent_since.is_some() {
+        if self.last_answer_at.is_some() {
             return self.message.clone().unwrap_or_default();
         }
         if let Some(cause) = self.kill_cause() {
@@ -503,13 +499,13 @@ mod tests {
         assert_eq!(
             json,
             concat!(
-                r#"{"task_id":"web.1","name":"web","pod":null,"state":"TASK_FAILED","silent_since":null,"#,
+                r#"{"task_id":"web.1","name":"web","pod":null,"state":"TASK_FAILED","#,
                 r#""last_answer_at":null,"framework_id":"f","#,
                 r#""agent_id":"a","agent":null,"user":null,"role":"ads","#,
                 r#""image":null,"image_digest":null,"cpus":0.1,"mem_mb":32.0,"#,
                 r#""disk_mb":0.0,"disk_used_bytes":null,"disk_limit_bytes":null,"ports":"","addresses":[],"port_mappings":[],"#,
-                r#""healthy":null,"check":null,"since":30.0,"changed_at":"1970-01-01T00:00:30.000Z","#,
-                r#""started":10.0,"started_at":"1970-01-01T00:00:10.000Z","exit_code":null,"#,
+                r#""healthy":null,"check":null,"changed_at":"1970-01-01T00:00:30.000Z","#,
+                r#""started_at":"1970-01-01T00:00:10.000Z","exit_code":null,"#,
                 r#""signal":9,"reason":"REASON_CONTAINER_LIMITATION_MEMORY","#,
                 r#""message":"out of memory"}"#
             )

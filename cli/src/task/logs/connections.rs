@@ -32,8 +32,6 @@ pub(crate) struct Connections {
 pub(super) enum CallError {
     /// A warning has named the agent.
     Unreachable,
-    /// The agent has version 0.2.
-    Unsupported,
     Refused(OperatorError),
 }
 
@@ -132,7 +130,6 @@ impl Connections {
 
     fn classify(&self, id: &AgentId, error: OperatorError) -> CallError {
         match error {
-            OperatorError::Refused { code: 501, .. } => CallError::Unsupported,
             error if error.is_lost() => self.give_up(id, &error.to_string()),
             error => CallError::Refused(error),
         }

@@ -65,12 +65,11 @@ impl Family<'_> {
         };
         let list = async |agent: &Agent| agent.ended_tasks(request.clone()).await;
         let mut answers = stream::iter(agents)
-            .map(async |id| (id, connections.call(id, &list).await))
+            .map(async |id| connections.call(id, &list).await)
             .buffer_unordered(AGENTS_AT_ONCE);
 
         let mut complete_since_unix_ms = keep_newest(&mut ended);
-        while let Some((agent, answer)) = answers.next().await {
-            let host = connections.host(agent);
+        while let Some(answer) = answers.next().await {
             match answer {
                 Ok(answer) => {
                     ended.extend(answer.tasks.into_iter().filter(|task| {
@@ -82,9 +81,6 @@ impl Family<'_> {
                     complete_since_unix_ms = complete_since_unix_ms.max(cut_unix_ms);
                 }
                 Err(CallError::Unreachable) => {}
-                Err(CallError::Unsupported) => {
-                    warn(&format!("ended tasks may be missing: agent {host} needs an upgrade"));
-                }
                 Err(CallError::Refused(error)) => {
                     warn(&format!("ended tasks may be missing: {error}"));
                 }

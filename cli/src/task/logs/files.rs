@@ -1,4 +1,4 @@
-//! Prints files of a sandbox as they are: for `--file` and `--checks`, and from agents of 0.2.
+//! Prints files of a sandbox as they are, for `--file` and `--checks`.
 
 use std::io;
 use std::time::Duration;

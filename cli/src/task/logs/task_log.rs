@@ -149,7 +149,6 @@ impl<'a> TaskLog<'a> {
             None if self.options.other_file().is_some() => self.print_files(master).await,
             None if self.is_followed() || self.newest.is_none() => self.follow(master).await,
             None => Ok(()),
-            Some(CallError::Unsupported) => self.print_without_times(master).await,
             Some(CallError::Unreachable) if self.name.is_some() && self.is_followed() => {
                 if self.options.tail.is_some() {
                     self.request.since_unix_ms = (now_seconds() * 1e3) as u64;
@@ -222,9 +221,6 @@ impl<'a> TaskLog<'a> {
                 Err(error) => error,
                 Ok(agent) => match self.print_stream(&agent, &mut retry).await? {
                     None => return Ok(()),
-                    Some(OperatorError::Refused { code: 501, .. }) => {
-                        return self.print_without_times(master).await;
-                    }
                     Some(error) if error.is_not_found() => {
                         let id = &self.task.task_id.value;
                         let hint = format!("`mezzo explain task {id}` shows why it has ended");
@@ -264,18 +260,6 @@ impl<'a> TaskLog<'a> {
         }
     }
 
-    async fn print_without_times(&self, master: &Master) -> Result<(), Failure> {
-        let id = &self.task.task_id.value;
-        if self.options.grep.is_some() {
-            return Err(Failure::new(format!("the agent of task {id} is too old for --grep"))
-                .hint(format!("upgrade the agent, or run `mezzo logs {id} | grep`")));
-        }
-        if self.needs_note_on_times {
-            note(&format!("task {id} has no times, because its agent needs an upgrade"));
-        }
-        self.print_files(master).await
-    }
-
     async fn print_files(&self, master: &Master) -> Result<(), Failure> {
         files::print(self.options, master, &self.task, self.name()).await
     }
@@ -305,7 +289,7 @@ impl<'a> TaskLog<'a> {
             self.needs_note_on_times = false;
             note(&format!(
                 "task {id} has no times, so its lines are neither sorted nor filtered by time: \
-                 Mezzo 0.2 has started it, or its file .log-times is missing"
+                 its file .log-times is missing"
             ));
         }
 

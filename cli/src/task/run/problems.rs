@@ -19,26 +19,15 @@ struct State {
     conditions: AgentConditions,
     /// The drivers of the task's external volumes.
     drivers: Vec<String>,
-    /// True if agents of Mezzo 0.2 cannot run the task.
-    excludes_old_agents: bool,
 }
 
 impl ProblemFilter {
     pub(super) fn new(task: &Task) -> Self {
         let request = container_of(task);
         let drivers = request.external_volumes().map(|(_, volume)| volume.driver.clone()).collect();
-        let state = State {
-            network: request.network,
-            drivers,
-            conditions: AgentConditions::default(),
-            excludes_old_agents: false,
-        };
+        let state =
+            State { network: request.network, drivers, conditions: AgentConditions::default() };
         ProblemFilter(Arc::new(Mutex::new(state)))
-    }
-
-    /// Keeps the tasks away from agents of Mezzo 0.2, which remain during an upgrade.
-    pub(super) fn exclude_old_agents(&self) {
-        self.0.lock().excludes_old_agents = true;
     }
 
     /// Applies an event. Returns whether the problems of an agent have changed.
@@ -64,14 +53,8 @@ impl ProblemFilter {
         self.0.lock().conditions.get(agent).suspicion.is_some()
     }
 
-    /// Like [`check`](Self::check), but also excludes an agent that is too old, or lacks a volume
-    /// driver.
+    /// Like [`check`](Self::check), but also excludes an agent that lacks a volume driver.
     pub(super) fn check_offer(&self, pool: &OfferPool) -> Option<Mismatch> {
-        // Agents report their architecture since Mezzo 0.3.
-        if self.0.lock().excludes_old_agents && pool.agent().architecture.is_none() {
-            return Some(Mismatch::Policy("the agent needs an upgrade to Mezzo 0.3"));
-        }
-
         let missing =
             self.0.lock().drivers.iter().find_map(|driver| pool.check_volume_driver(driver));
         missing.or_else(|| self.check(&pool.agent().id))

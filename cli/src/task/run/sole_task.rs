@@ -70,7 +70,6 @@ impl SoleTask {
 
         let constraints = choice.required.iter().chain(&choice.preferred).cloned().collect();
         let batch = Batch::new(vec![task], role, constraints);
-        batch.problems().exclude_old_agents();
 
         Ok(SoleTask {
             calls,

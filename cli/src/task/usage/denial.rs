@@ -15,6 +15,7 @@ use crate::task::usage::figures::Figure;
 pub(crate) struct DenialJson {
     denied_at: Timestamp,
     /// Seconds since 1970.
+    #[serde(skip)]
     timestamp: f64,
     /// Process id on the agent's host.
     process: u32,

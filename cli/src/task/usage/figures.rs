@@ -53,6 +53,7 @@ pub(crate) struct Figures {
     /// Number of denied ports, devices and connections; null if the agent controls none of them.
     denials: Option<u64>,
     /// Time of the measurement, in seconds since 1970.
+    #[serde(skip)]
     timestamp: f64,
     measured_at: Timestamp,
 }

@@ -19,7 +19,7 @@ pub struct Certificate {
     pub pem: Pem,
     /// Host names, and wildcards such as `*.example.org`.
     pub names: Vec<String>,
-    /// `None` if the certificate names no issuer, or if a scheduler of 0.2 has stored it.
+    /// `None` if the certificate names no issuer, or if its record is old.
     #[serde(default)]
     pub issuer: Option<String>,
     pub not_before: Timestamp,

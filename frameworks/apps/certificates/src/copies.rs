@@ -45,7 +45,7 @@ impl SecretId {
     }
 }
 
-/// Release 0.2 stored the user's spelling.
+/// Old records have the user's spelling.
 fn deserialize_reference<'de, D: Deserializer<'de>>(source: D) -> Result<String, D::Error> {
     Ok(canonical_reference(&String::deserialize(source)?))
 }

@@ -13,7 +13,7 @@ pub enum Job {
     Open { host: String, account: Account },
     /// Takes an order from any of its states to the certificate.
     Finish { host: String, account: Account, order: Order },
-    /// Revokes the first certificate in `pem`. The account may be missing, because release 0.2 kept
+    /// Revokes the first certificate in `pem`. The account may be missing, because old records have
     /// no account at a former authority.
     Revoke { host: String, account: Option<Account>, pem: Pem },
     /// Reads a secret from the masters.

@@ -27,7 +27,7 @@ pub(crate) enum Record {
         #[serde(default)]
         former: Vec<Account>,
     },
-    /// Only a scheduler of 0.2 uses this record.
+    /// An old record without a use.
     Pace(Timestamp),
     Quota(Quota, Vec<Charge>),
     Host(String, Host),

@@ -22,7 +22,7 @@ impl<'a> Deployed<'a> {
         apps.sort_by_key(|app| app.config_version());
 
         let volumes = options.volumes.iter().filter(|volume| {
-            // With Mezzo 0.2, the volumes belonged to the services.
+            // Until its carry-over, a volume belongs to its service.
             let project =
                 if volume.of_project { Some(volume.app.clone()) } else { volume.app.parent() };
             project.as_ref() == Some(group) && volume.state != VolumeState::Incoming

@@ -60,8 +60,7 @@ pub enum Input {
     /// The periodic reading of the agents' disks, while the scheduler
     /// [needs](crate::Scheduler::needs_disks) it.
     Disks(DiskReading),
-    /// The answer to [`Effect::Pull`], with the reason why the agent cannot get an image. An agent
-    /// that is too old for the call counts as a success.
+    /// The answer to [`Effect::Pull`], with the reason why the agent cannot get an image.
     Pulled(Pull, Result<(), String>),
     /// The answer to [`Effect::CheckLaunch`]: the agent's reason for a refusal, if any.
     LaunchChecked(LaunchCheck, Option<String>),
@@ -107,6 +106,8 @@ pub struct StopCheck {
     /// The agent on which the tasks would start again.
     pub agent: AgentId,
     pub needs_image: bool,
+    /// False if the tasks would start again on new volumes.
+    pub keeps_volumes: bool,
 }
 
 #[derive(Clone, Debug, Default)]

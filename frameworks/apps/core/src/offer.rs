@@ -176,15 +176,9 @@ impl Offer {
             || self.reservations >= RESERVATIONS_MAX
     }
 
-    /// Returns the first thing that the agent lacks for `app`: segments, a volume driver, a host
-    /// path or a setting of the container.
+    /// Returns the first thing that the agent lacks for `app`: a volume driver, a host path or a
+    /// setting of the container.
     pub fn check_agent_support(&self, app: &App) -> Option<Mismatch> {
-        if app.needs_segments()
-            && let Some(mismatch) = self.pool.check_segments()
-        {
-            return Some(mismatch);
-        }
-
         let volumes = app.plugin_volumes();
         let driver =
             volumes.iter().find_map(|volume| self.pool.check_volume_driver(&volume.driver));

@@ -38,6 +38,7 @@ pub use images::{FoundImage, FoundImages, ImageQuery, ImageQuestion};
 pub(crate) use lost_access::{LostAccess, separations};
 use mount_error::MountError;
 pub(crate) use mounts::ProjectMounts;
+pub(crate) use order::add_conditions;
 pub(crate) use project_return::ProjectReturn;
 pub(crate) use release::ReleasePlan;
 pub(crate) use removal::Removal;

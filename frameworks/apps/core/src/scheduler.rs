@@ -9,6 +9,7 @@ mod effects;
 mod holds;
 mod inventory;
 mod members;
+mod migration;
 mod names;
 mod network;
 mod progress;
@@ -24,7 +25,7 @@ use std::sync::Arc;
 
 use mezzo_apps_model::{App, PathId};
 use mezzo_instances::{Doubt, Standing};
-use mezzo_journal::{Journal, SubjectKind};
+use mezzo_journal::Journal;
 use mezzo_proto::v1::{self, TaskState};
 use mezzo_types::{Now, TaskId, is_terminal};
 
@@ -40,7 +41,7 @@ use crate::instance::condition_of;
 use crate::last_restore::LastRestore;
 use crate::offer::{self, Offer};
 use crate::operations::{Operations, Parts, View};
-use crate::plan::{Basis, CarryOver, Draft};
+use crate::plan::{Basis, Draft};
 use crate::project_volumes::ProjectVolumes;
 use crate::projects::Projects;
 use crate::queue::Queue;
@@ -108,8 +109,6 @@ impl Scheduler {
             cx.engine.hold(now, &app, Doubt::Backup);
         }
 
-        CarryOver::forget_kept_duplicates(&mut cx);
-
         let mut catalog = Catalog::restore(&mut snapshot, &cx.config, now.into());
         catalog.restore_routes(&mut snapshot, &mut cx);
         cx.changed_endpoints.extend(catalog.apps(&PathId::root()).map(|app| app.id.clone()));
@@ -140,19 +139,13 @@ impl Scheduler {
             scheduler.cx.engine.search.set_restored_at(time.unix_ms().saturating_mul(1_000_000));
         }
 
-        // A version without a journal may have removed apps that have problems.
-        for subject in scheduler.cx.journal.open_problems().map(|entry| &entry.subject) {
-            if matches!(subject.kind, SubjectKind::App | SubjectKind::Job)
-                && let Ok(id) = subject.name.parse()
-            {
-                scheduler.workloads.change(&id, |_| ());
-            }
-        }
-
         for id in Vec::from_iter(scheduler.catalog.apps_with_built_images().cloned()) {
             scheduler.review_images(&id);
         }
 
+        if snapshot.is_migrated {
+            scheduler.complete_migration();
+        }
         scheduler.resume_deployments();
         scheduler.settle();
         Ok(scheduler)

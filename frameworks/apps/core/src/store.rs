@@ -120,6 +120,8 @@ impl Unreadable {
 pub(crate) struct Snapshot {
     records: BTreeMap<String, Vec<u8>>,
     pub unreadable: Vec<Unreadable>,
+    /// True if the records had no number.
+    pub is_migrated: bool,
 }
 
 impl Snapshot {
@@ -211,11 +213,12 @@ impl Store {
             store.sizes.insert(key, part.len());
         }
 
+        let is_migrated = !values.contains_key(FORMAT_KEY);
         for (key, value) in FORMAT.load(FORMAT_KEY, &mut values)? {
             store.replace(&key, &value.unwrap_or_default());
         }
         values.remove(FORMAT_KEY);
-        Ok((store, Snapshot { records: values, unreadable: Vec::new() }))
+        Ok((store, Snapshot { records: values, unreadable: Vec::new(), is_migrated }))
     }
 
     /// Returns the size of all records except the journal, as the masters count it.

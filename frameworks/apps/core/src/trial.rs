@@ -336,14 +336,10 @@ impl<'a> Trial<'a> {
     /// As in a launch, an instance has no other agent than that of its volumes, so neither its
     /// constraints nor the agent's problems apply there.
     fn check_instance(&self, app: &App, step: &Step, offer: &Offer) -> Vec<Mismatch> {
-        let mut mismatches = match (step.home, self.networks.get(&app.id)) {
+        match (step.home, self.networks.get(&app.id)) {
             (None, Some(network)) => check_agent(app, network, offer, &self.placements, self.cx),
             _ => Vec::from_iter(offer.check_agent_support(app)),
-        };
-        if app.has_mounts() {
-            mismatches.extend(offer.pool().check_volume_views());
         }
-        mismatches
     }
 
     fn report(&mut self, step: &Step, failure: Failure, pass: Pass) {

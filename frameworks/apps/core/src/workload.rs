@@ -17,6 +17,7 @@ mod growth;
 mod instances;
 mod launch;
 mod launch_checks;
+mod migration;
 mod places;
 mod pulls;
 mod quota;

@@ -118,9 +118,6 @@ pub struct Apply {
     pub force: bool,
     /// True to return the plan without changing anything.
     pub dry_run: bool,
-    /// Ignored. The command line of 0.2 sends this field if the definition has a `hostIp`.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub needs_host_ip: bool,
     /// Apps to remove once the release has succeeded. Their volumes are kept.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     #[cfg_attr(test, ts(as = "Option<_>", optional))]
@@ -913,7 +910,7 @@ pub struct Run {
     pub state: RunState,
     /// The time of the request, or the scheduled time.
     pub started_at: Timestamp,
-    /// The launch of the run's first task. The runs of Mezzo 0.2 lack it.
+    /// The launch of the run's first task. Old records of runs lack it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, ts(optional))]
     pub launched_at: Option<Timestamp>,

@@ -105,7 +105,7 @@ pub struct App {
     #[cfg_attr(test, ts(as = "Option<_>", optional))]
     pub secrets: BTreeMap<String, Secret>,
     /// The versions that tasks receive, by the name of the stored secret. Only the scheduler sets
-    /// this field. It is not below `mezzo`, because 0.2 stores and reads it here.
+    /// this field.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     #[cfg_attr(test, ts(as = "Option<_>", optional))]
     pub secret_versions: BTreeMap<String, u64>,
@@ -266,7 +266,7 @@ impl App {
     }
 
     /// Returns the settings of the container that the agent must allow. Marathon's definitions and
-    /// the services of Mezzo 0.2 are placed without regard to these settings.
+    /// services that [predate mounts](Self::predates_mounts) are placed without regard to them.
     pub fn container_needs(&self) -> Vec<mezzo_types::ContainerNeed> {
         let is_service =
             self.labels.contains_key(COMPOSE_SERVICE_LABEL) && self.mezzo.image_volumes.is_some();

@@ -165,11 +165,6 @@ impl App {
         self.joins_cluster() && (self.mezzo.job.is_none() || !self.mezzo.segment_names.is_empty())
     }
 
-    /// Returns whether any port accepts UDP.
-    pub fn has_udp_port(&self) -> bool {
-        self.ports().any(|port| port.protocol != Protocol::Tcp)
-    }
-
     /// Returns the field of the definition that has the port at `index` of [`ports`](Self::ports).
     pub fn port_path(&self, mut index: usize) -> String {
         for (position, container) in self.containers.iter().enumerate() {

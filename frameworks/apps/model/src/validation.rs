@@ -81,10 +81,6 @@ impl App {
         errors.require(self.mezzo.instances == old.mezzo.instances, "/mezzo/instances", rule);
         errors.require(self.is_pod() == old.is_pod(), "/containers", rule);
 
-        if self.predates_mounts() && self.is_resident() && old.has_mounts() {
-            let rule = "the volumes now belong to the project; apply the file with the command line of Mezzo 0.3 or later";
-            return Err(Invalid::at(self.volumes_path(), rule));
-        }
         let carries_over = old.predates_mounts() && !self.predates_mounts() && !self.is_resident();
         errors.require(
             carries_over || fixed_volume_settings(self) == fixed_volume_settings(old),

@@ -69,6 +69,8 @@ pub(crate) enum ApiError {
     TooManyStreams,
     #[error("only a router may use this endpoint; its principal must begin with 'router/'")]
     NotRouter,
+    #[error("this router's release is too old; install the masters' release on its machine")]
+    RouterTooOld,
     #[error("the routes may be incomplete after the restore of the masters; adopt the held apps")]
     Recovering,
     /// Reaches the client only if each plan needs further tags.
@@ -155,6 +157,7 @@ impl ApiError {
             | Self::UnknownEndpoint
             | Self::UnknownPod(_) => StatusCode::NOT_FOUND,
             Self::Method { .. } => StatusCode::METHOD_NOT_ALLOWED,
+            Self::RouterTooOld => StatusCode::BAD_REQUEST,
             Self::TooManyStreams => StatusCode::TOO_MANY_REQUESTS,
             Self::Recovering
             | Self::ImagesNeeded(_)

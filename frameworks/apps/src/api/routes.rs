@@ -183,6 +183,10 @@ pub(super) async fn report(
     let replica = &node.replica;
     let text = read_body(headers, body, REPORT_BYTES_MAX, &replica.limits, &replica.budget).await?;
     let report = text.parse(|bytes| serde_json::from_slice::<Report>(&bytes)).await?;
+    if !report.passes_tls {
+        return Err(ApiError::RouterTooOld);
+    }
+
     node.routers.change(|fleet| fleet.record(Instant::now(), call.caller.name(), report));
     let has_news = node.routers.read(|fleet| {
         fleet.has_woken() || fleet.has_samples() || fleet.has_awaited_certificates(Instant::now())

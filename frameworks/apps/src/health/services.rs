@@ -1,6 +1,5 @@
 //! Surveys the service scheduler, and the secrets of its services.
 
-use http::StatusCode;
 use mezzo_health::secrets::MissingVersions;
 use mezzo_health::{Survey, service_scheduler};
 use mezzo_journal::Page;
@@ -30,10 +29,9 @@ impl Checks for ServiceChecks {
             Err(_) => return None,
         };
 
-        // The journal is the only source of the services' problems. Mezzo 0.2 has no journal.
+        // The journal is the only source of the services' problems.
         let probe = timeout(REQUEST_TIMEOUT, scheduler.get::<Page>("/v1/journal?limit=1")).await;
-        let has_answered =
-            matches!(probe, Ok(Ok(_) | Err(ServiceSchedulerError::Status(StatusCode::NOT_FOUND))));
+        let has_answered = matches!(probe, Ok(Ok(_)));
         service_scheduler::survey(&mut survey, has_answered);
 
         if has_answered

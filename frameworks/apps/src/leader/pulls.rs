@@ -9,7 +9,7 @@ pub(super) async fn download(
 ) -> Result<(), String> {
     for image in images {
         match master.pull_image(&app.role, image, agent).await {
-            // An agent of Mezzo 0.2 downloads images only for a launch.
+            // Without an answer, the launch downloads the image.
             Ok(()) | Err(ImageError::NoAnswer(_)) => {}
             Err(ImageError::Refused(_)) if app.may_fetch_login() => {}
             Err(error) => return Err(error.to_string()),

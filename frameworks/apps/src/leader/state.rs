@@ -249,8 +249,9 @@ impl State {
     pub(super) fn check_launch(&mut self, check: LaunchCheck, term: &Term) {
         let node = Arc::clone(&self.node);
         let master = term.master.clone();
+        let volumes = self.core.needed_volumes(&check.app, &check.agent);
         self.background.start(term, async move {
-            let refusal = refusal(&node, &master, &check.app, &check.agent).await;
+            let refusal = refusal(&node, &master, &check.app, &check.agent, volumes).await;
             Some(Input::LaunchChecked(check, refusal))
         });
     }
@@ -259,6 +260,8 @@ impl State {
         let node = Arc::clone(&self.node);
         let master = term.master.clone();
         let all_apps = Vec::from_iter(self.core.catalog().apps(&PathId::root()).cloned());
+        let mut volumes = self.core.needed_volumes(&check.app, &check.agent);
+        volumes.retain(|_| check.keeps_volumes);
 
         self.background.start(term, async move {
             let mut image = check.app.declared_image().cloned();
@@ -268,7 +271,7 @@ impl State {
                 image = node.declared_images.get(&master, &[subject], &all_apps).await.remove(0);
             }
 
-            let refusal = refusal(&node, &master, &check.app, &check.agent).await;
+            let refusal = refusal(&node, &master, &check.app, &check.agent, volumes).await;
             Some(Input::StopChecked(check, StopAnswer { refusal, image }))
         });
     }
@@ -464,7 +467,14 @@ fn region_of(master: &v1::MasterInfo) -> Option<String> {
 
 /// Returns the reason why an agent would not launch `app`. Silence is no refusal, because the
 /// agent's condition shows it.
-async fn refusal(node: &Node, master: &Master, app: &App, agent: &AgentId) -> Option<String> {
-    let launch = app.launch_check(&node.flags.mesos_user);
+async fn refusal(
+    node: &Node,
+    master: &Master,
+    app: &App,
+    agent: &AgentId,
+    persistence_ids: Vec<String>,
+) -> Option<String> {
+    let launch =
+        v1::master::LaunchCheck { persistence_ids, ..app.launch_check(&node.flags.mesos_user) };
     master.check_launch(&app.role, launch, agent).await.unwrap_or_default()
 }

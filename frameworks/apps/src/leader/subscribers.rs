@@ -12,7 +12,7 @@ use mezzo_access::{Caller, Principal};
 use mezzo_apps_model::{PathId, Timestamp};
 use mezzo_free_text::Values;
 use mezzo_limits::Budget;
-use mezzo_router_protocol::{CONFIRMATION, CertificateUpdate, GREETING, KEEP_ALIVE, Update};
+use mezzo_router_protocol::{CONFIRMATION, CertificateUpdate, KEEP_ALIVE, Update};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::timeout;
 
@@ -95,11 +95,10 @@ impl Subscribers {
 
         let (queue, frames) = mpsc::unbounded_channel();
         let room = Arc::new(Semaphore::new(BACKLOG_BYTES));
-        let greeting = if topic.has_routes() { format!("{GREETING}\n\n") } else { String::new() };
         self.all.push(Subscriber { caller: caller.clone(), ip, topic, queue, room });
 
         let updates = snapshot.into_iter().map(|update| endpoints_frame(&update));
-        let snapshot = greeting + &String::from_iter(updates);
+        let snapshot = String::from_iter(updates);
         let frames = stream::unfold(frames, |mut frames| async move {
             match timeout(KEEP_ALIVE, frames.recv()).await {
                 Ok(next) => Some((next?.0, frames)),

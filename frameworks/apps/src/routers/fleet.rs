@@ -236,13 +236,7 @@ pub(crate) fn https_obstacle(report: &Report) -> Option<&'static str> {
 /// Returns the reason why a router can serve no TLS route. It continues a sentence about the
 /// router.
 pub(crate) fn passthrough_obstacle(report: &Report) -> Option<&'static str> {
-    if report.router.https_port.is_none() {
-        Some(NO_HTTPS_PORT)
-    } else if !report.passes_tls {
-        Some("cannot pass TLS through; upgrade it")
-    } else {
-        None
-    }
+    report.router.https_port.is_none().then_some(NO_HTTPS_PORT)
 }
 
 #[cfg(test)]

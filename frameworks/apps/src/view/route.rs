@@ -33,8 +33,6 @@ pub(crate) struct RouteView<'a> {
     passthrough_failures: Vec<String>,
     /// Number of connected routers that have not reached an instance of each route.
     unreached: BTreeMap<RouteKey, usize>,
-    /// Number of connected routers that report such routes. A router of 0.2 does not.
-    probing_routers: usize,
     /// The router whose name and ports appear in URLs.
     example: RouterInfo,
     moved_ports: BTreeMap<u16, IpAddr>,
@@ -47,7 +45,6 @@ impl RouteView<'_> {
         let mut https_failures = Vec::new();
         let mut passthrough_failures = Vec::new();
         let mut unreached: BTreeMap<RouteKey, usize> = BTreeMap::new();
-        let mut probing_routers = 0;
         let reports = state.node.routers.read(|fleet| fleet.routers(Instant::now()));
         for (report, connected) in reports {
             if connected {
@@ -55,7 +52,6 @@ impl RouteView<'_> {
                     |obstacle: &str| format!("the router {} {obstacle}", report.router.name);
                 https_failures.extend(https_obstacle(&report).map(describe));
                 passthrough_failures.extend(passthrough_obstacle(&report).map(describe));
-                probing_routers += usize::from(report.passes_tls);
                 for key in &report.unreached {
                     *unreached.entry(key.clone()).or_default() += 1;
                 }
@@ -105,7 +101,6 @@ impl RouteView<'_> {
             https_failures,
             passthrough_failures,
             unreached,
-            probing_routers,
             example,
             moved_ports,
         }
@@ -271,7 +266,8 @@ impl RouteView<'_> {
     }
 
     fn is_unreached(&self, key: &RouteKey) -> bool {
-        self.unreached.get(key).is_some_and(|count| *count >= self.probing_routers)
+        let connected = || self.routers.iter().filter(|router| router.connected).count();
+        self.unreached.get(key).is_some_and(|count| *count >= connected())
     }
 
     /// Returns a path that shows that no connected router reaches an instance of a route. Unlike

@@ -57,6 +57,8 @@ pub struct LaunchCheck {
     pub agent: AgentId,
     /// True if the node runs without an image, and thus as a user of the agent's machine.
     pub runs_on_host: bool,
+    /// The persistence id of the node's volume.
+    pub volume: String,
 }
 
 /// A request about one service; see [`Scheduler::draft`](crate::Scheduler::draft).

@@ -30,7 +30,7 @@ impl Port {
     /// Parses a value of the package. `shared` is the number that the node's type has for `same`.
     pub fn parse(text: &str, shared: Option<u16>) -> Option<Port> {
         match text {
-            // Services from 0.2 have stored 0 for any free port.
+            // Stored packages may have 0 for any free port.
             "auto" | "0" => Some(Port::Auto),
             "same" => Some(Port::Shared(shared)),
             _ => text.parse().ok().filter(|number| *number > 0).map(Port::Fixed),

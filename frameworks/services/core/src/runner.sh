@@ -74,8 +74,6 @@ pem_gate() {
 _prepare_software() {
   # The agent mounts nothing for a package without downloads.
   [[ -d $SOFTWARE ]] || mkdir -p "$SOFTWARE"
-  # For such a package, the hooks that a scheduler of 0.2 starts wait for this directory.
-  [[ $_role != server ]] || mkdir -p pod/software
 }
 
 _run() {

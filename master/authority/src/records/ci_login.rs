@@ -112,7 +112,7 @@ impl CiLogin {
             .ok_or_else(|| AuthorityError::LoginSuspended(self.owner.clone()))
     }
 
-    /// Adds the login to `roster` as a user or as a removed user. Daemons of 0.2 enforce both.
+    /// Adds the login to `roster` as a user or as a removed user.
     pub(super) fn publish(&self, now: Duration, records: &Records, roster: &mut Roster) {
         if let Ok(grant) = self.rights(now, records) {
             roster.users.insert(self.principal(), grant);

@@ -39,7 +39,7 @@ impl Restore {
     pub(crate) fn detect(now: Duration, records: &Records, id: u64) -> Option<Self> {
         let is_new = match &records.restore {
             Some(last) => last.id != id,
-            // Masters of 0.2 record no restore, but their later writes show that it is over.
+            // Old data has no record of its restore, but later writes show that it is over.
             None => id != 0 && records.version <= id,
         };
         if !is_new {
@@ -62,8 +62,8 @@ impl Restore {
         self.gap_with(version).is_some()
     }
 
-    /// Returns whether a leader has issued the roster with this `version` before this restore. The
-    /// rosters of 0.2 have the version 0, and show no removals to a restored master.
+    /// Returns whether a leader has issued the roster with this `version` before this restore. A
+    /// roster without a version shows no removals to a restored master.
     pub(crate) fn follows(&self, version: u64) -> bool {
         (1..=self.id).contains(&version)
     }

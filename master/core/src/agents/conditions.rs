@@ -218,7 +218,7 @@ impl Master {
         }
 
         self.conditions.set(id, condition, &mut self.output);
-        if changes_record && self.supports_unconfirmed_agents() {
+        if changes_record {
             self.persist_agent(now, id, State::Admitted);
         }
 

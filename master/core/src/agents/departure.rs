@@ -143,7 +143,6 @@ impl Master {
             condition: None,
             port_blocked: false,
             volume_drivers: Vec::new(),
-            lacks_volume_views: false,
         });
     }
 

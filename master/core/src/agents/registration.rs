@@ -368,10 +368,8 @@ impl Master {
         agent.boot_id = register.boot_id.clone();
         agent.ip = register.ip.clone();
         agent.supports_preemption = register.supports_preemption;
-        agent.supports_volume_views = register.supports_volume_views;
         agent.reports_ended_frameworks = register.reports_ended_frameworks;
         agent.volume_drivers = VolumeDrivers::new(&register.volume_drivers);
-        agent.owes_completed_tasks &= register.lists_completed_tasks;
 
         agent.registered_unix_ns = now.unix_ns;
         // The agent owes no answer before its first ping.

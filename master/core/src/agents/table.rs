@@ -340,7 +340,6 @@ impl Agents {
             condition,
             port_blocked: agent.port_blocked,
             volume_drivers: agent.volume_drivers.to_proto(),
-            lacks_volume_views: !agent.supports_volume_views(),
         })
     }
 

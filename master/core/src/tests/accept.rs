@@ -320,33 +320,3 @@ fn tasks_of_one_accept_cannot_exceed_offers() {
         "task 't4' asks for cpus:1 but its offers have mem:1024; ports:[31000-31010] left"
     );
 }
-
-#[test]
-fn segments_need_the_format_that_stores_them() {
-    let with_segment = |offer: &v1::Offer| {
-        let network = v1::NetworkInfo {
-            name: Some("cluster".to_owned()),
-            segments: vec!["back".to_owned()],
-            ..Default::default()
-        };
-        let container = v1::ContainerInfo {
-            r#type: v1::container_info::Type::Mesos as i32,
-            network_infos: vec![network],
-            ..Default::default()
-        };
-        v1::TaskInfo { container: Some(container), ..task("t", &offer.agent_id.value, "cpus:1") }
-    };
-
-    check(
-        |_, offer| (vec![offer.clone()], with_segment(offer)),
-        TaskState::TaskError,
-        Reason::TaskInvalid,
-        "segments and internal networks need the registry format 7; upgrade all masters, and check \
-         the format with `mezzo masters`",
-    );
-
-    let (mut cluster, stream, id, link, offer) = start(true);
-    super::formats::upgrade(&mut cluster);
-    cluster.launch(stream, &id, &[&offer], vec![with_segment(&offer)]);
-    assert!(cluster.take_messages(link).iter().any(|sent| matches!(sent, ToAgent::RunTask(_))));
-}

@@ -443,7 +443,6 @@ impl Cluster {
         });
         register.reports_ended_frameworks = true;
         register.supports_preemption = true;
-        register.supports_volume_views = true;
 
         self.send_from_agent(link, ToMaster::Register(Box::new(register)));
         let messages = self.take_messages(link);

@@ -16,7 +16,6 @@ use mezzo_proto::v1::scheduler::event::Type::{self, AgentConditions, Offers, Res
 
 use super::agents::{RESOURCES, reported_task};
 use super::cluster::{Cluster, RunningTask, framework_info, running_task};
-use super::formats::upgrade;
 use super::operator_commands::assert_done;
 use crate::{AgentContact, Input, LinkId, OperatorCommand, Standing, StreamId, Suspicion};
 
@@ -203,7 +202,6 @@ fn new_leader_knows_source_address_and_blocked_port() {
 #[test]
 fn task_stays_unconfirmed_across_elections_until_its_agent_registers() {
     let RunningTask { mut cluster, id, agent, .. } = running_task();
-    upgrade(&mut cluster);
     cluster.framework(opted_in(v1::FrameworkInfo { id: Some(id.clone()), ..framework_info(true) }));
     let standing = |cluster: &Cluster| {
         cluster.master.locate_task(&(&id).into(), &"t".into()).expect("a task").standing

@@ -180,8 +180,7 @@ fn new_leader_takes_only_valid_history_under_the_agents_own_id() {
 
     // The agent registers twice with the same history.
     for link in [LINK, LinkId(78)] {
-        let register =
-            Register { lists_completed_tasks: true, ..digest_registration(&id, &agent, &["t"]) };
+        let register = digest_registration(&id, &agent, &["t"]);
         cluster.send_from_agent(link, ToMaster::Register(Box::new(register)));
         cluster.send_from_agent(link, ToMaster::TaskList(list.clone()));
     }

@@ -3,7 +3,7 @@
 use mezzo_proto::storage::v1::command::Command as Kind;
 use mezzo_proto::storage::v1::{Command, CommandBatch, MasterRecord, PutFormat};
 
-use super::cluster::{Cluster, RunningTask, running_task};
+use super::cluster::Cluster;
 use super::operator_commands::{assert_done, assert_refused, run_command};
 use crate::{
     Answer, FIRST_FORMAT, Input, NEWEST_FORMAT as NEWEST, OLDEST_FORMAT, OperatorCommand, Refusal,
@@ -24,12 +24,6 @@ fn add_master(address: &str, release: &str, format: u32) -> OperatorCommand {
     let address = address.to_owned();
     let release = release.to_owned();
     OperatorCommand::AddMaster(MasterRecord { address, release, format, ..Default::default() })
-}
-
-/// Gives the cluster the newest format.
-pub(super) fn upgrade(cluster: &mut Cluster) {
-    run_command(cluster, add_master("m1:1", "new", NEWEST)).expect("the master should join");
-    assert_done(cluster, record_version(1, "new", NEWEST));
 }
 
 /// Sets up three masters whose log has no format yet. The format of the third master is unknown.
@@ -127,14 +121,4 @@ fn rejects_older_formats_but_not_a_missing_format() {
     for found in FIRST_FORMAT + 1..OLDEST_FORMAT {
         assert_eq!(check_supported(found), Err(TooOld { found }));
     }
-}
-
-#[test]
-fn older_format_does_not_store_unconfirmed_agents() {
-    let RunningTask { mut cluster, agent, .. } = running_task();
-    cluster.input(Input::Unconfirmed { agent: agent.as_str().into(), since_unix_ns: Some(7) });
-    cluster.input(Input::PortChecked { agent: agent.as_str().into(), blocked: true });
-
-    let record = cluster.registry.agents.values().next().expect("a record");
-    assert_eq!(record.unconfirmed_since_unix_ns, None);
 }

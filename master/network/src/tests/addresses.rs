@@ -219,7 +219,7 @@ fn literal_address_needs_an_allowed_range_and_stays_with_its_first_owner() {
 }
 
 #[test]
-fn agents_of_0_2_get_no_names_of_an_address_that_needs_udp() {
+fn address_has_its_valid_names_within_segments() {
     let world = &mut database();
     let scoped = |name: &str| SegmentName {
         role: "shop".to_owned(),
@@ -227,15 +227,14 @@ fn agents_of_0_2_get_no_names_of_an_address_that_needs_udp() {
         name: name.to_owned(),
     };
     let claim = |name| ClusterName {
-        needs_udp: true,
         segment_names: vec![scoped(name)],
         ..stable("stats.mezzo.internal", &["t1"])
     };
     assert!(world.publish_as(APPS, "stats", [claim("a b")]).is_err());
 
     world.publish("stats", [claim("stats.example")]);
-    let entry = world.heard.addresses.values().find(|entry| entry.names.is_empty()).unwrap();
-    assert_eq!(entry.udp_names, ["stats.mezzo.internal", "stats.example@back@shop"]);
+    let names = ["stats.mezzo.internal", "stats.example@back@shop"];
+    assert!(world.heard.addresses.values().any(|entry| entry.names == names));
 }
 
 #[test]

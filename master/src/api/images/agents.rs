@@ -33,34 +33,26 @@ pub(crate) struct ImageAgents(Arc<Mutex<Table>>);
 struct Table {
     /// The agents that answer `PrepareImage`.
     by_id: BTreeMap<String, AgentHandle>,
-    too_old: BTreeMap<String, AgentHandle>,
     /// The id of the last agent that the master chose. Agents take turns, so that a few broken
     /// agents cannot fail every call.
     last_chosen: String,
 }
 
 impl ImageAgents {
-    pub(super) fn insert(&self, agent_id: &str, agent: AgentHandle, is_supported: bool) {
-        let Table { by_id, too_old, .. } = &mut *self.0.lock();
-        let agents = if is_supported { by_id } else { too_old };
-        agents.insert(agent_id.to_owned(), agent);
+    pub(super) fn insert(&self, agent_id: &str, agent: AgentHandle) {
+        self.0.lock().by_id.insert(agent_id.to_owned(), agent);
     }
 
     /// Removes an agent, unless it has registered again over another link.
     pub(super) fn remove(&self, agent_id: &str, agent: &AgentHandle) {
-        let Table { by_id, too_old, .. } = &mut *self.0.lock();
-        for agents in [by_id, too_old] {
-            if agents.get(agent_id) == Some(agent) {
-                agents.remove(agent_id);
-            }
+        let agents = &mut self.0.lock().by_id;
+        if agents.get(agent_id) == Some(agent) {
+            agents.remove(agent_id);
         }
     }
 
     pub(super) async fn download(&self, request: PrepareImage, agent_id: &str) -> Answer {
         let agent = self.0.lock().by_id.get(agent_id).cloned();
-        if agent.is_none() && self.0.lock().too_old.contains_key(agent_id) {
-            return Err(PrepareError::TooOld(agent_id.to_owned()));
-        }
         let agent = agent.ok_or_else(|| PrepareError::NotConnected(agent_id.to_owned()))?;
 
         let answer = agent.ask(request, Instant::now() + DOWNLOAD_TIMEOUT).await;
@@ -69,13 +61,6 @@ impl ImageAgents {
 
     /// Returns the first digest or refusal, or else the last failure that an agent has reported.
     pub(super) async fn resolve(&self, request: PrepareImage, preferred: &[String]) -> Answer {
-        // Another agent may have stored a different image under the same tag.
-        if request.inspect
-            && let Some(old) = preferred.iter().find(|id| self.0.lock().too_old.contains_key(*id))
-        {
-            return Err(PrepareError::TooOld(old.clone()));
-        }
-
         let candidates = self.choose(preferred);
         if candidates.is_empty() {
             return Err(PrepareError::NoAgent);

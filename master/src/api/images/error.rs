@@ -12,12 +12,10 @@ pub(super) enum PrepareError {
         "role '{role}' already waits for {count} images; try again when these calls have ended"
     )]
     Busy { role: String, count: usize },
-    #[error("no agent with Mezzo 0.3 or later is connected; check the agents with `mezzo status`")]
+    #[error("no agent is connected; check the agents with `mezzo status`")]
     NoAgent,
     #[error("agent {0} is disconnected; check it with `mezzo status`")]
     NotConnected(String),
-    #[error("agent {0} is older than Mezzo 0.3; finish the upgrade")]
-    TooOld(String),
     #[error(transparent)]
     Login(Refusal),
     #[error("no agent answered in time; check the agents with `mezzo status`")]
@@ -39,9 +37,7 @@ pub(super) enum PrepareError {
 impl PrepareError {
     pub(super) fn outcome(&self) -> Outcome {
         match self {
-            Self::NoAgent | Self::TooOld(_) | Self::Silent | Self::MalformedDigest => {
-                Outcome::NoAnswer
-            }
+            Self::NoAgent | Self::Silent | Self::MalformedDigest => Outcome::NoAnswer,
             Self::Busy { .. } | Self::Login(_) | Self::NotConnected(_) | Self::Interrupted(_) => {
                 Outcome::Unavailable
             }

@@ -89,12 +89,11 @@ impl ImageLink {
         ImageAnswers(Arc::clone(&self.shared))
     }
 
-    /// Lets callers choose the agent, unless it is too old. Requests carry logins, so the core must
-    /// have accepted the agent's registration.
+    /// Lets callers choose the agent, unless it is simulated. Requests carry logins, so the core
+    /// must have accepted the agent's registration.
     pub(crate) fn open(&mut self, agent_id: &str) {
-        if self.agent_id.is_none() {
-            let is_supported = self.shared.lock().is_supported;
-            self.agents.insert(agent_id, self.handle.clone(), is_supported);
+        if self.agent_id.is_none() && self.shared.lock().is_supported {
+            self.agents.insert(agent_id, self.handle.clone());
             self.agent_id = Some(agent_id.to_owned());
         }
     }

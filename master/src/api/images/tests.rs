@@ -92,21 +92,11 @@ async fn silent_agents_delay_a_call_for_a_limited_time() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn old_agent_is_not_asked() {
+async fn simulated_agent_is_not_asked() {
     let cluster = Cluster::default();
     let _link = cluster.link('a', false);
     assert_eq!(cluster.resolve("a").await, "NoAnswer after 0 s from []");
-    assert_eq!(cluster.failed_download("a").await, Outcome::NoAnswer);
     assert_eq!(cluster.failed_download("disconnected").await, Outcome::Unavailable);
-}
-
-#[tokio::test(start_paused = true)]
-async fn other_agent_does_not_inspect_for_an_old_agent() {
-    let cluster = Cluster::answering(&[Some(Outcome::Done)]);
-    let _link = cluster.link('b', false);
-    let request = PrepareImage { inspect: true, ..PrepareImage::default() };
-    let error = cluster.agents.resolve(request, &["b".to_owned()]).await.unwrap_err();
-    assert_eq!(error.outcome(), Outcome::NoAnswer);
 }
 
 #[tokio::test(start_paused = true)]

@@ -20,8 +20,7 @@ impl Agent {
     /// Returns one page of a task's stdout and stderr.
     ///
     /// # Errors
-    /// Returns an [`OperatorError`] if the agent refuses the call or the connection is lost. An
-    /// agent of 0.2 refuses with the code 501.
+    /// Returns an [`OperatorError`] if the agent refuses the call or the connection is lost.
     pub async fn read_log(&self, request: LogRequest) -> Result<LogPage, OperatorError> {
         let answer = self.logs("ReadLog")?.read(request).await;
         Ok(answer.map_err(|status| self.status_error("ReadLog", status))?.into_inner())

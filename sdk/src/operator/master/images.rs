@@ -35,8 +35,7 @@ pub enum ImageError {
     /// unfinished calls. A later call may succeed.
     #[error("{0}")]
     Unavailable(String),
-    /// The master or the agents are too old, the master denies the call, or no agent has resolved
-    /// the tag.
+    /// The master denies the call, or no agent has resolved the tag.
     #[error("{0}")]
     NoAnswer(String),
 }
@@ -75,7 +74,7 @@ impl Master {
     /// `image.cached` is false.
     ///
     /// # Errors
-    /// See [`ImageError`]. A `preferred` agent that is too old fails the call.
+    /// See [`ImageError`].
     pub async fn inspect_image(
         &self,
         role: &str,
@@ -150,10 +149,6 @@ impl Master {
 
         let response = match timeout(limit, call).await {
             Ok(Ok(response)) => response.into_inner(),
-            Ok(Err(status)) if status.code() == Code::Unimplemented => {
-                let message = "the leading master is older than Mezzo 0.3; finish the upgrade";
-                return Err(ImageError::NoAnswer(message.to_owned()));
-            }
             Ok(Err(status))
                 if matches!(status.code(), Code::PermissionDenied | Code::Unauthenticated) =>
             {

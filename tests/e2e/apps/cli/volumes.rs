@@ -29,7 +29,7 @@ fn database_outlives_rollbacks_and_grows_with_its_data() {
     let volumes = || fixture.cli_json("app volumes ls");
 
     // /web keeps the deployment from finishing. The rollback removes /db, but keeps its volume.
-    let deployment = fixture.cli_json(&format!("app apply -f {file}"))["deploymentId"].clone();
+    let deployment = fixture.cli_json(&format!("app apply -f {file}"))["deployment_id"].clone();
     wait_for_starts("x");
     let path = format!("/v2/deployments/{}", deployment.as_str().unwrap());
     fixture.expect(200, "DELETE", &path, &json!(null));
@@ -52,7 +52,7 @@ fn database_outlives_rollbacks_and_grows_with_its_data() {
     wait_for_starts("xxx");
     assert_contains(&fixture.cli("app rollback db --wait"), "keeps its size of 48 MiB");
     wait_for_starts("xxxx");
-    assert_eq!(volumes()[0]["sizeMb"], 48.0);
+    assert_eq!(volumes()[0]["size_mb"], 48.0);
 
     assert_failed(&fixture.try_cli("app update db --persistent-volume data:32M"), "cannot shrink");
     assert_contains(&fixture.cli("app rm db --delete-data --dry-run"), "the volume data[0] of /db");

@@ -60,7 +60,7 @@ fn volume_without_size_takes_over_2_gib() -> Result<()> {
         if bed.is_mezzo() {
             retry("the volume to grow", || {
                 let rows = bed.laptop.rows(&["app", "volumes", "ls"])?;
-                ensure!(rows.iter().any(|row| row["sizeMb"].as_f64() > Some(2100.0)), "{rows:#?}");
+                ensure!(rows.iter().any(|row| row["size_mb"].as_f64() > Some(2100.0)), "{rows:#?}");
                 Ok(())
             })?;
         }

@@ -47,7 +47,7 @@ fn attempt_and_queue_survive_a_killed_scheduler() -> Result<()> {
 
         bed.cluster.first.restart_daemon("app-scheduler", Signal::SIGKILL)?;
         for rank in &ranks {
-            let task = rank["taskId"].as_str().unwrap_or_default();
+            let task = rank["task_id"].as_str().unwrap_or_default();
             fs::write(bed.agent_of(rank)?.sandbox_of(task)?.join("done"), "")?;
         }
 
@@ -71,7 +71,7 @@ fn start_gang(bed: &Testbed, flags: &str) -> Result<Vec<Value>> {
 fn wait_until_only_these_run(bed: &Testbed, tasks: &[Value]) -> Result<()> {
     eventually("the end of the first attempt", || {
         let inits = Vec::from_iter(bed.agents.iter().flat_map(Machine::inits));
-        let runs = |task: &Value| inits.iter().any(|init| task["taskId"] == init.task);
+        let runs = |task: &Value| inits.iter().any(|init| task["task_id"] == init.task);
         (inits.len() == tasks.len() && tasks.iter().all(runs)).then_some(())
     })
 }

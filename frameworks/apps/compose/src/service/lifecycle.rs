@@ -64,7 +64,7 @@ impl Kind {
         let job = service.extension("job");
         let is_scheduled = !job["schedule"].is_null();
 
-        // Mezzo 0.2 has made jobs of services with `restart: "no"`, and they must stay jobs.
+        // A stored job stays a job, although `restart: "no"` alone makes no job.
         let stored = service.project.deployed.app(&service.definition.id);
         let stays_migration = restart == Some(Restart::Never)
             && stored.is_some_and(|stored| stored.mezzo.runs_on_deploy());

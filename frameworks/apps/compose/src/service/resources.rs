@@ -54,8 +54,8 @@ fn memory(service: &mut Service<'_>, reservation: &Node<'_>, limit: &Node<'_>) {
     };
 }
 
-/// Returns the default for a service with a limit. Mezzo 0.2 reserved the whole limit, and the
-/// service must not lose that protection without a word, also if its limit changes.
+/// Returns the default for a service with a limit. A stored service must not lose its reservation
+/// without a word, also if its limit changes.
 fn kept_reservation_mb(service: &Service<'_>) -> u64 {
     let stored = service.project.deployed.app(&service.definition.id);
     stored.map_or(0, |app| app.mem as u64).max(MEM_MB)

@@ -75,12 +75,7 @@ fn docker_socket(service: &Service<'_>, origin: &Node<'_>) {
 
 /// The mount is always read-only, because a service must not change the machine's zone.
 fn time_zone(service: &mut Service<'_>, mount: &Mount<'_>, path: &str) {
-    service.output.has_host_paths = true;
-    if service.project.options.allowed_host_paths.is_some() {
-        service.add_volume(Volume::host(&mount.target, path, VolumeMode::Ro));
-    } else {
-        mount.origin.warn("is not mounted until all agents are upgraded; set the variable TZ");
-    }
+    service.add_volume(Volume::host(&mount.target, path, VolumeMode::Ro));
 }
 
 /// Mounts a volume of the project.

@@ -58,15 +58,11 @@ fn docker_socket_is_refused_only_for_a_proxy() {
 }
 
 #[test]
-fn time_zone_is_read_only_and_waits_for_the_upgrade_of_all_agents() {
-    let volumes = |allowed_host_paths| {
-        let service = json!({ "image": "a", "volumes": ["/etc/localtime:/etc/localtime"] });
-        let document = json!({ "name": "shop", "services": { "a": service } });
-        let options = Options { allowed_host_paths, ..Options::default() };
-        apps(&translate(vec![document], &options))[0].volumes().to_vec()
-    };
+fn time_zone_is_read_only() {
+    let service = json!({ "image": "a", "volumes": ["/etc/localtime:/etc/localtime"] });
+    let document = json!({ "name": "shop", "services": { "a": service } });
+    let translation = translate(vec![document], &Options::default());
 
     let mounted = Volume::host("/etc/localtime", "/etc/localtime", VolumeMode::Ro);
-    assert_eq!(volumes(Some(vec![Vec::new()])), [mounted]);
-    assert!(volumes(None).is_empty());
+    assert_eq!(apps(&translation)[0].volumes(), [mounted]);
 }

@@ -26,7 +26,7 @@ pub(super) struct Agent {
     /// Empty unless the agent is registered.
     addresses: Vec<String>,
     domain: Domain,
-    /// `None` for an agent of 0.2, which knows no built images.
+    /// `None` if the registry has only an old record of an absent agent.
     pub architecture: Option<String>,
     state: HolderState,
     /// The time of the latest registration, in nanoseconds since the Unix epoch.
@@ -61,9 +61,7 @@ impl ImageAgents {
             let registered = entry.reregistered_time.or(entry.registered_time);
             agent.registered_at = registered.map(|time| time.nanoseconds);
             agent.addresses = addresses_of(entry);
-            if agent.architecture.is_some() {
-                agent.state = state_of(entry, conditions.get(&id));
-            }
+            agent.state = state_of(entry, conditions.get(&id));
             agents.insert(id, agent);
         }
         ImageAgents(agents)

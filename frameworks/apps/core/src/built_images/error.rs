@@ -44,7 +44,7 @@ pub enum ImageError {
     OtherRequest,
     #[error("the role {role} already waits for {count_max} images; try again when one is kept")]
     TooManyBuilds { role: String, count_max: usize },
-    #[error("the agent {0} has left the cluster, or is too old to keep images; build again")]
+    #[error("the agent {0} has left the cluster; build again")]
     UnknownAgent(AgentId),
     #[error("{agent} could not keep the image: {cause}")]
     NotKept { agent: String, cause: String },

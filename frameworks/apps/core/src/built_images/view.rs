@@ -319,7 +319,7 @@ impl<'a> ImageView<'a> {
 
         // The stored profile of an instance may predate the upgrade of its agent.
         match agent.architecture.as_deref().or_else(|| self.architecture_of(&agent.id)) {
-            None => Some(Mismatch::Policy("the agent is too old for built images")),
+            None => Some(Mismatch::Policy("the agent's architecture is unknown")),
             Some(own) if self.architectures(app).any(|needed| needed != own) => {
                 Some(Mismatch::Policy("the image was built for another architecture"))
             }

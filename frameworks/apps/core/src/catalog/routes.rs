@@ -278,8 +278,8 @@ impl Catalog {
             }
         }
 
-        // Routes also vanish between two leaders: with `--haproxy-group`, with an unreadable
-        // definition, or under a leader of 0.2.
+        // Routes also vanish between two leaders: with `--haproxy-group`, or with an unreadable
+        // definition.
         let Routes { ledger, changed_claims, .. } = &mut self.routes;
         changed_claims.extend(ledger.iter().map(|owner| owner.claim.clone()));
         self.update_ledger(cx);

@@ -235,7 +235,7 @@ impl Destination {
         cx: &Context,
     ) -> Vec<Mismatch> {
         let stays = is_home(offer.agent(), data);
-        let mut mismatches = Vec::from_iter(offer.pool().check_volume_views());
+        let mut mismatches = Vec::new();
         if !matches!(self.choice, Choice::Only(_)) {
             mismatches.extend(offer.check_maintenance(cx));
             mismatches.extend(cx.engine.conditions().check(&offer.agent().id, &NetworkMode::None));

@@ -447,7 +447,7 @@ impl SetWork {
             let services = tasks.iter().filter(|user| user.app.mezzo.job.is_none());
             let apps = Vec::from_iter(services.map(|user| Arc::clone(&user.app)));
             let home = self.next_home().ok_or(OperationError::Changed)?;
-            match checks.review(&apps, home, self.is_scheduled(), parts.cx)? {
+            match checks.review(&apps, home, self.kind(), self.is_scheduled(), parts.cx)? {
                 Outcome::Allowed => {}
                 Outcome::Unanswered => {
                     let wait = Wait::Consent(home.name().to_owned());

@@ -144,11 +144,10 @@ impl StepRun {
 
     /// A step with volumes has no other agent, so only a refusal of that agent keeps it away.
     fn check_agent(&self, offer: &Offer, cx: &Context) -> Option<Mismatch> {
-        let too_old = offer.pool().check_volume_views();
         if self.site.is_some() {
-            return too_old.or_else(|| cx.engine.conditions().get(&offer.agent().id).refusal(true));
+            return cx.engine.conditions().get(&offer.agent().id).refusal(true);
         }
-        too_old.or_else(|| cx.engine.conditions().check(&offer.agent().id, &NetworkMode::Host))
+        cx.engine.conditions().check(&offer.agent().id, &NetworkMode::Host)
     }
 
     /// Applies a status of the step's [task](Self::is_about).

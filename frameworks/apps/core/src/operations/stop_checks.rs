@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
+use mezzo_apps_model::backup::OperationKind;
 use mezzo_apps_model::{App, PathId, UnkeptVolumes};
 use mezzo_toolkit::AgentProfile;
 
@@ -30,6 +31,7 @@ impl StopChecks {
         &mut self,
         apps: &[Arc<App>],
         agent: &AgentProfile,
+        kind: OperationKind,
         is_unattended: bool,
         cx: &mut Context,
     ) -> Result<Outcome, OperationError> {
@@ -40,6 +42,7 @@ impl StopChecks {
                     app: Arc::clone(app),
                     agent: agent.id.clone(),
                     needs_image: is_unattended && app.image().is_some(),
+                    keeps_volumes: kind == OperationKind::Backup,
                 }));
             }
         }

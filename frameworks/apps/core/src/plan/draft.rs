@@ -116,14 +116,6 @@ impl<'a> Draft<'a> {
         self.put(current.with_release_of(earlier));
     }
 
-    /// Gives conditions to a stored plan of Mezzo 0.2, whose steps ordered its apps.
-    pub fn convert(&self, plan: &Plan, workloads: &Workloads) -> Plan {
-        let mut plan = plan.clone();
-        // The apps beyond the limit on dependencies continue without an order.
-        _ = order::add_conditions(&mut plan, self, workloads);
-        plan
-    }
-
     pub fn restart(&mut self, id: &PathId) -> Result<(), Error> {
         self.put(self.existing_app(id)?);
         self.restarts.insert(id.clone());

@@ -271,7 +271,6 @@ impl<'a> ImageChoice<'a> {
             Some(FoundImage::Digest(_) | FoundImage::Local) | None => {
                 let with_latest_login = App { secret_versions: BTreeMap::new(), ..app.clone() };
                 let (_, image) = with_latest_login.task_images().pop_first()?;
-                // The master refuses if one of these agents is too old for views.
                 let (_, agents) = self.query.entry(key).or_insert((image, Vec::new()));
                 let instances = workload.into_iter().flat_map(Workload::instances);
                 agents.extend(BTreeSet::from_iter(

@@ -64,11 +64,6 @@ pub(crate) enum MountError {
     #[error("{0} is still creating its volumes; try again when its instances have started")]
     Starting(PathId),
     #[error(
-        "the volume {0} now belongs to the project; apply the file with the command line of Mezzo \
-         0.3 or later"
-    )]
-    OldNotation(String),
-    #[error(
         "{app} cannot keep the data of its image's VOLUME {paths}: {cause}; if that data may be \
          lost, pass --temporary PATH, or list the path in a Compose file's x-mezzo.temporary"
     )]

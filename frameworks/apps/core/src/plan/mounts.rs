@@ -69,7 +69,7 @@ impl ProjectMounts<'_> {
             project.check_mounts()?;
             project.check_sets()?;
         }
-        check_old_notation(draft, stored)
+        Ok(())
     }
 
     fn changes(&self, app: &App) -> bool {
@@ -256,20 +256,6 @@ fn check_homes(app: &App, homes: &[(u32, &AgentProfile)]) -> Result<(), MountErr
             return Err(MountError::Excluded { app: app.id.clone(), index, host, cause });
         }
         placement.add(agent);
-    }
-    Ok(())
-}
-
-/// Keeps the command line of 0.2 from starting a service empty beside its data.
-fn check_old_notation(draft: &Draft, stored: &ProjectVolumes) -> Result<(), MountError> {
-    let created = draft.apps.values().flatten().filter(|app| draft.catalog.app(&app.id).is_none());
-    for app in created.filter(|app| app.predates_mounts()) {
-        for (name, _) in app.persistent_volumes() {
-            let mut volumes = stored.of_project(&app.volume_project());
-            if volumes.any(|volume| volume.key.name == *name && volume.claims_name()) {
-                return Err(MountError::OldNotation(name.clone()));
-            }
-        }
     }
     Ok(())
 }

@@ -15,7 +15,7 @@ use crate::workloads::Workloads;
 const VISITS_MAX: usize = 1_000_000;
 
 /// Gives each new release of a plan the releases that it waits for.
-pub(super) fn add_conditions(
+pub(crate) fn add_conditions(
     plan: &mut Plan,
     draft: &Draft,
     workloads: &Workloads,

@@ -106,17 +106,10 @@ impl Scheduler {
             ..listing(names.stable.clone(), task_ids(routed, STABLE_BACKENDS_MAX))
         };
 
-        // Masters of 0.2 would drop these fields, and their agents forward only TCP.
-        let needs_udp = definitions.iter().all(|app| app.is_some_and(App::has_udp_port));
-        if self.supports_segments() {
-            own.needs_udp = needs_udp;
-            let is_single = app.is_some_and(|app| {
-                app.instances <= 1 && app.mezzo.instances.is_none() && app.mezzo.job.is_none()
-            });
-            own.segment_names = segment_names(definitions.iter().flatten().copied(), is_single);
-        } else if needs_udp {
-            own.stable = false;
-        }
+        let is_single = app.is_some_and(|app| {
+            app.instances <= 1 && app.mezzo.instances.is_none() && app.mezzo.job.is_none()
+        });
+        own.segment_names = segment_names(definitions.iter().flatten().copied(), is_single);
 
         let all_instances = task_ids(peers.iter().copied(), PEERS_MAX);
         let mut records = vec![own, listing(names.all_instances(), all_instances)];

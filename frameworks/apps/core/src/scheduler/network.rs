@@ -27,8 +27,7 @@ pub(super) const NETWORK_IS_OFF: &str =
 impl Scheduler {
     /// Sets the masters' settings of the cluster network; `None` if the network is off.
     pub fn set_cluster_network(&mut self, settings: Option<NetworkSettings>) {
-        let lacks_segments = |settings: &NetworkSettings| settings.lacks_segments;
-        if settings.as_ref().map(lacks_segments) != self.cx.network.as_ref().map(lacks_segments) {
+        if settings.is_some() != self.has_cluster_network() {
             let root = PathId::root();
             let defined = self.catalog.apps(&root).map(|app| &app.id);
             let held = self.cx.engine.holds.iter().map(|(id, _)| id);
@@ -40,11 +39,6 @@ impl Scheduler {
     /// Returns whether the cluster network is on.
     pub fn has_cluster_network(&self) -> bool {
         self.cx.network.is_some()
-    }
-
-    /// Returns whether the cluster network is on, and all masters know segments.
-    pub(super) fn supports_segments(&self) -> bool {
-        self.cx.network.as_ref().is_some_and(|settings| !settings.lacks_segments)
     }
 
     pub(super) fn check_network(&self, plan: &Plan) -> Result<(), Invalid> {
@@ -94,22 +88,12 @@ impl Scheduler {
     }
 
     fn check_segments(&self, app: &App, old: Option<&App>) -> Result<(), Invalid> {
-        if !app.needs_segments() || old.is_some_and(App::needs_segments) {
+        let is_new = app.needs_segments() && !old.is_some_and(App::needs_segments);
+        if !is_new || self.has_cluster_network() {
             return Ok(());
         }
-
-        let obstacle = match &self.cx.network {
-            None => NETWORK_IS_OFF,
-            Some(settings) if settings.lacks_segments => {
-                "the masters still use the format of Mezzo 0.2; finish the upgrade, until \
-                 `mezzo masters` shows the format 7"
-            }
-            Some(_) => return Ok(()),
-        };
-        Err(Invalid::at(
-            "/networks",
-            format!("'{}' cannot be isolated, because {obstacle}", app.id),
-        ))
+        let rule = format!("'{}' cannot be isolated, because {NETWORK_IS_OFF}", app.id);
+        Err(Invalid::at("/networks", rule))
     }
 
     fn check_vip_labels(&self, app: &App, old: Option<&App>) -> Result<(), Invalid> {

@@ -680,18 +680,15 @@ impl Scheduler {
         plan.id
     }
 
-    /// Continues the stored deployments. Those of Mezzo 0.2 may not have reached all their apps.
+    /// Continues the stored deployments.
     pub(super) fn resume_deployments(&mut self) {
-        let draft = Draft::new(&self.catalog, &self.cx.config, self.cx.time());
-        let plans =
-            self.deployments.iter().map(|stored| draft.convert(stored.plan(), &self.workloads));
-        for plan in Vec::from_iter(plans) {
+        for plan in Vec::from_iter(self.deployments.iter().map(|stored| stored.plan().clone())) {
             self.put_into_effect(&plan);
         }
     }
 
     /// Gives the apps of a stored plan their definitions, and starts their deadlines.
-    fn put_into_effect(&mut self, plan: &Plan) {
+    pub(super) fn put_into_effect(&mut self, plan: &Plan) {
         let Scheduler { catalog, workloads, cx, .. } = self;
         for (id, transition) in &plan.apps {
             if let Some(app) = catalog.app(id) {

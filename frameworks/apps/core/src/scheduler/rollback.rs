@@ -45,7 +45,7 @@ impl Scheduler {
             return Err(Error::RollingBack(id.clone()));
         }
 
-        // Mezzo 0.2 also lists the versions that differ only in their settings.
+        // An old record also lists the versions that differ only in their settings.
         let former = (releases.rollback_targets().into_iter())
             .filter_map(|version| self.catalog.app_version(id, version))
             .find(|old| !releases.is_proven() || !old.same_release(&current));

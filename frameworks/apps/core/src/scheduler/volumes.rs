@@ -62,6 +62,17 @@ impl Scheduler {
         volumes
     }
 
+    /// Returns the persistence ids of the volumes that the instances of `app` need on `agent`.
+    pub fn needed_volumes(&self, app: &App, agent: &AgentId) -> Vec<String> {
+        let mut ids = BTreeSet::new();
+        for instance in self.instances(&app.id).filter(|instance| instance.agent.id == *agent) {
+            let mounted = self.cx.volumes.mounted(app, instance.index);
+            ids.extend(mounted.map(|volume| volume.id.to_string()));
+            ids.extend(instance.volumes.iter().cloned());
+        }
+        ids.into_iter().collect()
+    }
+
     /// Returns the ids of all volumes whose records name `agent`.
     pub(crate) fn volumes_on(&self, agent: &AgentId) -> Vec<VolumeId> {
         let root = PathId::root();

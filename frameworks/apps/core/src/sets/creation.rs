@@ -209,7 +209,7 @@ impl<'a> Creation<'a> {
         let agent = offer.agent();
         let room = RoomId::of(self.app);
         let mut demand = self.demand();
-        let mut mismatches = Vec::from_iter(offer.pool().check_volume_views());
+        let mut mismatches = Vec::new();
 
         if self.home.is_none() {
             mismatches.extend(offer.check_maintenance(cx));

@@ -435,7 +435,6 @@ impl Workload {
         };
         let mut mismatches = self.bans(cx);
         mismatches.extend(refusal(app, &offer.agent().id, cx));
-        mismatches.extend(offer.pool().check_volume_views());
         if successors::wait_of_mounts(app, index, cx).is_some() {
             mismatches.push(successors::MISMATCH);
         }

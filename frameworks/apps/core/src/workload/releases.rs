@@ -57,7 +57,7 @@ pub(super) struct ReleasesRecord {
     earlier: Vec<Timestamp>,
     #[serde(skip_serializing_if = "Option::is_none")]
     on_data: Option<(Timestamp, u32)>,
-    /// Absent for an app without data. Mezzo 0.3 drops this field, whose list then begins anew.
+    /// Absent for an app without data.
     #[serde(skip_serializing_if = "Option::is_none")]
     watched: Option<WatchedTasks>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -109,7 +109,7 @@ impl Releases {
         };
 
         let watched = watched.unwrap_or_else(|| WatchedTasks::since(newest.config_version()));
-        let mut releases = Releases {
+        Ok(Releases {
             newest,
             conditions,
             restores,
@@ -120,10 +120,7 @@ impl Releases {
             on_data,
             watched,
             of_run,
-        };
-        // Mezzo 0.2 does not store this condition.
-        releases.conditions.needs_run |= releases.is_untried_migration();
-        Ok(releases)
+        })
     }
 
     pub(super) fn record(&self) -> ReleasesRecord {
@@ -264,7 +261,7 @@ impl Releases {
         self.was_stopped |= self.is_rollback() && !self.is_proven();
     }
 
-    fn is_untried_migration(&self) -> bool {
+    pub(super) fn is_untried_migration(&self) -> bool {
         self.newest.mezzo.runs_on_deploy()
             && !self.is_proven()
             && !self.is_rollback()

@@ -194,7 +194,7 @@ fn resume_stopped_instances(instances: &mut Instances, count: u32, cx: &mut Cont
         return;
     }
 
-    // Release 0.2 stores no order, so a stopped instance can be ahead of a running instance.
+    // Old records have no order, so a stopped instance can be ahead of a running instance.
     put_first(instances, &[], cx);
     for id in resumed {
         instances.edit(&id, cx, |instance| instance.goal = Goal::Running);

@@ -35,10 +35,6 @@ pub(crate) enum CommitAnswer {
 
 impl Workload {
     pub fn restore_instance(&mut self, instance: Instance, cx: &mut Context) {
-        // Mezzo 0.2 does not store that a release has used the data.
-        if instance.task.started_at.is_some() && self.instances.target().is_current(&instance) {
-            self.releases.note_launch(&instance.app);
-        }
         self.instances.restore(instance, cx);
     }
 

@@ -557,10 +557,9 @@ fn inspections_and_all_kinds_of_launches_name_the_holders() {
 }
 
 #[test]
-fn instances_avoid_old_agents_and_other_architectures() {
-    let mut world = default_cluster(3);
+fn instances_avoid_other_architectures() {
+    let mut world = default_cluster(2);
     world.cluster.agents[1].architecture = Some("aarch64");
-    world.cluster.agents[2].architecture = None;
     let image = build(&mut world);
     assert_eq!(world.images.holders(&image), [0, 1]);
 
@@ -574,7 +573,6 @@ fn instances_avoid_old_agents_and_other_architectures() {
     assert!(excluded.any(|agent| agent.value == "1"), "{:?}", world.cluster.demands);
     let explanation = world.explain("/web");
     assert!(explanation.contains("built for another architecture"), "{explanation}");
-    assert!(explanation.contains("too old for built images"), "{explanation}");
 }
 
 #[test]

@@ -149,7 +149,6 @@ fn neither_wipe_nor_removal_deletes_a_carried_volume() {
     world.change(Change::RemoveApp(id(DB)));
     world.run(60.0);
     assert!(world.execute(Command::DeleteKeptVolumes(id(DB))).is_err());
-    assert!(dry_run(&world, &old_service(json!({}))).contains("now belongs to the project"));
 
     release(&mut world, &new_service(json!({})));
     assert_eq!(world.views(DB), volumes);

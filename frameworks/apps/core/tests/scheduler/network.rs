@@ -113,17 +113,10 @@ fn held_app_keeps_its_address_and_serves_from_unrecorded_tasks() {
 }
 
 #[test]
-fn app_with_a_udp_port_has_a_stable_address_once_the_masters_are_upgraded() {
+fn app_with_a_udp_port_has_a_stable_address() {
     let mut definition = on_cluster("/shop/db", 0);
     definition["container"] = json!({"type": "MESOS", "portMappings": [{"protocol": "udp"}]});
-    let mut world = running(&[definition]);
-    let name = record(&world, "/shop/db", DB).unwrap();
-    assert!(name.stable && name.needs_udp);
-
-    let settings = NetworkSettings { lacks_segments: true, ..NetworkSettings::default() };
-    world.scheduler.set_cluster_network(Some(settings));
-    let name = record(&world, "/shop/db", DB).unwrap();
-    assert!(!name.stable && !name.needs_udp);
+    assert!(record(&running(&[definition]), "/shop/db", DB).unwrap().stable);
 }
 
 #[test]

@@ -13,7 +13,6 @@ use mezzo_tests_scripted_master::Task;
 use serde_json::{Value, json};
 
 use crate::cluster::ROLE;
-use crate::names::refusal;
 use crate::projects::{database, file, release, releases, service};
 use crate::simulation::{AGENTS, chosen_seed, end_faults, fault, pick};
 use crate::world::{Records, World, app, by_ann, id};
@@ -304,23 +303,4 @@ fn first_segments_need_force_only_if_a_client_loses_access() {
         release(&mut world, &isolated);
         world.apply(&[member("db", "v2", &["shop_default"])]).unwrap();
     }
-}
-
-#[test]
-fn segments_need_masters_and_agents_that_enforce_them() {
-    let mut world = after(&[]);
-    let db = member("db", "v1", &["back"]);
-    world
-        .scheduler
-        .set_cluster_network(Some(NetworkSettings { lacks_segments: true, ..settings() }));
-    assert!(refusal(&world, db.clone()).contains("finish the upgrade"));
-
-    enable(&mut world);
-    for agent in &mut world.cluster.agents {
-        agent.lacks_views = true;
-    }
-    world.put(&[db]);
-    world.run(5.0);
-    assert!(world.ids("/shop/db").is_empty());
-    assert!(world.explain("/shop/db").contains("need an upgrade"), "{}", world.explain("/shop/db"));
 }

@@ -34,10 +34,11 @@ impl App {
         });
 
         v1::master::LaunchCheck {
-            command,
+            command: command.map(Box::new),
             container: container.map(Box::new),
             user: user.to_owned(),
             has_volumes: self.has_local_volumes(),
+            persistence_ids: Vec::new(),
         }
     }
 

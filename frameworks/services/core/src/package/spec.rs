@@ -136,7 +136,6 @@ pub(crate) struct TaskSpec {
     pub each: Option<String>,
     pub any: Option<String>,
     pub add: Option<String>,
-    /// Omitted from records if absent, as in the records of 0.2.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub remove: Option<String>,
     pub r#where: Option<String>,

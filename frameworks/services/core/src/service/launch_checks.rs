@@ -51,13 +51,14 @@ impl Service {
         }
 
         for node in names.iter().filter_map(|name| self.nodes.get(name)) {
-            let Some(agent) = node.agent() else { continue };
+            let Some(volume) = &node.volume else { continue };
             cx.effects.push_back(Effect::CheckLaunch(LaunchCheck {
                 service: self.name().to_owned(),
                 node: node.name.clone(),
                 role: self.role(),
-                agent: agent.clone(),
+                agent: volume.agent.id.clone(),
                 runs_on_host: self.definition.text("runtime", Some(node)) == "host",
+                volume: format!("{}#{}", volume.id, crate::launch::DATA),
             }));
         }
     }

@@ -109,10 +109,6 @@ impl Agent {
         self.supports_preemption
     }
 
-    pub(crate) fn supports_volume_views(&self) -> bool {
-        self.supports_volume_views
-    }
-
     /// Returns the drivers of external volumes that `role` may use on the agent.
     pub(crate) fn volume_drivers(&self, role: &str) -> Vec<String> {
         self.volume_drivers.of_role(role)

@@ -43,7 +43,6 @@ pub(crate) struct Agent {
     /// Revocable resources that the agent lends, including the borrowed part.
     pub(in crate::agents) pool: Resources,
     pub(in crate::agents) supports_preemption: bool,
-    pub(in crate::agents) supports_volume_views: bool,
     /// True if an operation, such as RESERVE, failed on the agent. The master may already have
     /// launched tasks that use the operation's result. Such tasks hold resources that do not exist,
     /// and the agent rejects them.
@@ -132,7 +131,6 @@ impl Agent {
             excess: Resources::default(),
             pool: Resources::default(),
             supports_preemption: false,
-            supports_volume_views: false,
             has_failed_operation: false,
             operations: OperationsOfAgent::default(),
             link: None,

@@ -29,7 +29,6 @@ impl Master {
             framework,
             role,
             root_submissions: config.root_submissions,
-            masters_support_segments: self.supports_segments(),
         }
     }
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use mezzo_authorization::{AccessDenied, Acls};
 use mezzo_proto::{memory_of, v1};
-use mezzo_types::{AgentId, ExecutorId, Resources, Segments, TaskId};
+use mezzo_types::{AgentId, ExecutorId, Resources, TaskId};
 use prost::Message;
 
 use super::{Launch, ValidLaunch};
@@ -35,7 +35,6 @@ pub(in crate::offers) struct LaunchChecker<'a> {
     pub(in crate::offers) framework: &'a Framework,
     pub(in crate::offers) role: &'a str,
     pub(in crate::offers) root_submissions: bool,
-    pub(in crate::offers) masters_support_segments: bool,
 }
 
 impl LaunchChecker<'_> {
@@ -53,7 +52,6 @@ impl LaunchChecker<'_> {
         let task_bytes = self.measure(launch, earlier)?;
         self.authorize(launch, agent)?;
         let required = self.validate(launch, agent, available, earlier)?;
-        self.check_segments(launch, agent)?;
 
         let new_executor = if required.executor.is_some() { launch.executor() } else { None };
         self.frameworks.check_task_budget(
@@ -176,31 +174,6 @@ impl LaunchChecker<'_> {
                 executor: None,
             }),
         }
-    }
-
-    /// Refuses a protection that a daemon of 0.2 would ignore.
-    fn check_segments(&self, launch: &Launch, agent: &AgentId) -> Result<(), Refusal> {
-        let of_tasks = launch.tasks.iter().flat_map(|task| &task.container);
-        let of_executor = launch.executor().and_then(|executor| executor.container.as_ref());
-        let mut networks = of_tasks.chain(of_executor).flat_map(|info| &info.network_infos);
-        if !networks.any(Segments::are_set_in) {
-            return Ok(());
-        }
-
-        if !self.masters_support_segments {
-            return Err(invalid!(
-                "segments and internal networks need the registry format 7; upgrade all masters, \
-                 and check the format with `mezzo masters`"
-            ));
-        }
-        // Views and segments came with the same release.
-        if self.agents.get(agent).is_some_and(|agent| !agent.supports_volume_views()) {
-            return Err(invalid!(
-                "agent {agent} is older than Mezzo 0.3, and cannot enforce segments or internal \
-                 networks; upgrade the agent"
-            ));
-        }
-        Ok(())
     }
 
     /// Returns the description and the role of an existing executor.

@@ -15,8 +15,7 @@
 //! | 4 | resizes, nested and preemptible quotas |
 //! | 5 | the contacts of agents, the cluster network, secrets |
 //! | 6 | the keys and tokens of routers |
-//! | 7 | `AgentRecord.unconfirmed_since_unix_ns`, `TaskAddressRecord.segments` |
-//! | 7 | `ClusterName.needs_udp`, `ClusterName.segment_names` |
+//! | 7 | unconfirmed agents, and the segments of tasks and names |
 //!
 //! To add a command or field, follow `docs/checklists/registry-format.md`. This includes new fields
 //! of existing commands, which older masters would drop.
@@ -34,10 +33,10 @@ pub const NEWEST_FORMAT: u32 = 7;
 
 /// The oldest release whose masters and agents can run beside this release. The data of all earlier
 /// releases opens too.
-pub const OLDEST_RELEASE: &str = "0.2";
+pub const OLDEST_RELEASE: &str = "0.3";
 
 /// The newest format of [`OLDEST_RELEASE`]. A leader commits this format before it serves requests.
-pub const OLDEST_FORMAT: u32 = 6;
+pub const OLDEST_FORMAT: u32 = 7;
 
 /// The format of a cluster whose log has not set a format yet.
 pub const FIRST_FORMAT: u32 = 1;
@@ -84,8 +83,7 @@ pub struct TooOld {
 
 /// Checks that a master of this release can join a running cluster of the given format.
 ///
-/// [`FIRST_FORMAT`] passes, because every log begins without a format. A cluster of 0.2 even stays
-/// without a format until each of its initial masters has connected once.
+/// [`FIRST_FORMAT`] passes, because every log begins without a format.
 ///
 /// # Errors
 /// Fails if the cluster has agreed on a format below [`OLDEST_FORMAT`].
@@ -104,16 +102,6 @@ impl Registry {
 }
 
 impl Master {
-    /// Returns whether all masters can store that an agent is unconfirmed.
-    pub(crate) fn supports_unconfirmed_agents(&self) -> bool {
-        self.masters.format >= 7
-    }
-
-    /// Returns whether all masters can store the segments of tasks, and serve their addresses.
-    pub fn supports_segments(&self) -> bool {
-        self.masters.format >= 7
-    }
-
     /// Checks whether a master that supports formats up to `format` may join.
     pub(super) fn check_joining_master(&self, format: u32) -> Result<(), Refusal> {
         let format = format.max(FIRST_FORMAT);

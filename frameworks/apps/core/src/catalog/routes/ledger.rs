@@ -137,7 +137,7 @@ impl Ledger {
         let former =
             self.owners(claim).filter(|owner| users.iter().all(|app| app.role != owner.role));
         for owner in Vec::from_iter(former.cloned()) {
-            // A leader of 0.2 ignores the ledger, and may have given the claim to another role.
+            // Stored definitions outrank the ledger, which may be older.
             let is_lost = users.iter().any(|app| !owner.admits(app));
             // Labels ask for all service ports, but routers publish only the allowed ports.
             let was_unpublished = owner.expires_at.is_none() && self.is_closed_port(claim);

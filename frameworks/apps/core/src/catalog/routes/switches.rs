@@ -29,7 +29,7 @@ pub(crate) struct Switches {
 }
 
 impl Switches {
-    /// Reads the switches, except for the apps that a leader of 0.2 has changed in the meantime.
+    /// Reads the switches that belong to the current definitions.
     pub(super) fn restore(
         &mut self,
         apps: &BTreeMap<PathId, Arc<App>>,
