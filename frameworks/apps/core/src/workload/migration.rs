@@ -16,5 +16,6 @@ impl Workload {
             self.releases.note_launch(&app);
         }
         self.update_target(cx);
+        self.save(cx);
     }
 }

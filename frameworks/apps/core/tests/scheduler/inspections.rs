@@ -75,6 +75,24 @@ fn instance_that_has_changed_its_volume_is_not_stopped() {
 }
 
 #[test]
+fn migration_stores_that_a_release_has_used_the_data() {
+    let mut world = after(&[&[resident("v1", "never")]]);
+    begin(&mut world, &[resident("sick", "always")]);
+    world.run(60.0);
+
+    let key = format!("workload:{WEB}");
+    let read = |world: &World| serde_json::from_slice::<Value>(&world.records[&key]).unwrap();
+    let mut old = read(&world);
+    assert!(old.as_object_mut().unwrap().remove("on_data").is_some());
+    world.records.insert(key.clone(), old.to_string().into_bytes());
+    world.records.remove("framework:format");
+
+    world.fail_over();
+    world.run(1.0);
+    assert!(read(&world)["on_data"].is_array());
+}
+
+#[test]
 fn correction_does_not_return_over_the_changes_of_an_earlier_attempt() {
     let mut world = after(&[&[web("v1", "never")], &[web("crash", "always")]]);
     release(&mut world, &[web("sick", "never")]);
