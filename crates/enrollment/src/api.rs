@@ -157,6 +157,8 @@ pub enum Call {
         accepted_harm: Option<String>,
     },
     ListUsers,
+    /// A leader of 0.3 must not know this call's name, because it would ignore the harm.
+    #[serde(rename = "delete_user", alias = "remove_user")]
     RemoveUser {
         name: String,
         #[serde(default)]
