@@ -17,7 +17,7 @@ use super::{LocalMasters, Masters, connect, open};
 const NEW_LEADER_RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// Waits until another master proves that the `term` of `leader` has ended, and returns the new
-/// leader. Never returns if the leader is too old to name its term.
+/// leader. Never returns if the leader has not named its term.
 pub(super) async fn wait_for_successor(
     masters: &Masters,
     local: &LocalMasters,

@@ -53,7 +53,7 @@ impl From<NetworkError> for Refusal {
 pub(crate) enum SubnetProblem {
     #[error("the agent is not connected")]
     Disconnected,
-    #[error("the agent has not asked for the cluster network; upgrade the agent")]
+    #[error("the agent has not asked for the cluster network yet")]
     Silent,
     #[error(
         "the cluster network is local, and serves only agents that connect over loopback; give it \

@@ -49,9 +49,9 @@ function AppAnswer({ status: { app, waiting, unknown } }: { status: AppStatus })
   );
 }
 
-/** Groups the agents by cause. An older scheduler sends only the whole reason. */
+/** Groups the agents by cause. */
 function reasonsOf(agents: Explanation["agents"]): Reason[] {
-  const cases = agents.flatMap(({ host, reason, causes = [{ phrase: reason, remedy: null }] }) =>
+  const cases = agents.flatMap(({ host, causes }) =>
     causes.map(({ phrase, remedy }) => ({ host, cause: phrase, remedy })),
   );
   return Array.from(

@@ -3,7 +3,7 @@
 export type AgentReason = {
   host: string;
   reason: string;
-  causes?: Array<Cause>;
+  causes: Array<Cause>;
 };
 
 export type App = {

@@ -868,8 +868,6 @@ pub struct AgentReason {
     pub host: String,
     pub reason: String,
     /// The parts of `reason`.
-    #[serde(default)]
-    #[cfg_attr(test, ts(as = "Option<_>", optional))]
     pub causes: Vec<Cause>,
 }
 
