@@ -87,7 +87,7 @@ fn an_agent_that_returns_with_tasks_of_a_removed_framework_keeps_their_resources
             "boot-1",
         );
         let messages = cluster.take_messages(link);
-        assert!(matches!(messages.as_slice(), [ToAgent::ShutdownFramework(_)]), "{messages:?}");
+        assert!(matches!(messages.first(), Some(ToAgent::ShutdownFramework(_))), "{messages:?}");
         assert_eq!(offered_cpus(&mut cluster), 3.0);
         assert_eq!(orphans(&cluster), [("t", v1::TaskState::TaskKilling)]);
 

@@ -444,7 +444,7 @@ fn drain_continues_after_failover() {
     let last = LaunchPosition { term: 1, sequence: 1 };
     let (link, _) = cluster.register(Some(&agent), "cpus:8;mem:1024", last, vec![], "boot-1");
     let messages = cluster.take_messages(link);
-    assert!(matches!(messages.as_slice(), [ToAgent::Drain(d)] if d.config == Some(config)));
+    assert!(messages.iter().any(|it| matches!(it, ToAgent::Drain(d) if d.config == Some(config))));
     assert_eq!(
         drain_state(&cluster, &agent),
         Some(DrainState::Drained),

@@ -170,8 +170,9 @@ fn working_writer_is_not_stopped_if_its_agent_would_refuse_the_old_release() {
 #[test]
 fn working_writer_is_not_stopped_if_its_agent_cannot_get_the_old_image() {
     for is_down in [false, true] {
-        let shop =
-            |code, worker| [with_image(web(code, "never"), code), user("worker", worker, "never")];
+        let shop = |code, worker| {
+            [web(code, "never"), user("worker", worker, "never")].map(|app| with_image(app, code))
+        };
         let mut world = after(&[&shop("v1", "v1")]);
         world.request(file(&world, &shop("v2", "sick")), by_ann(Source::File), true).unwrap();
         world.run(15.0);
