@@ -10,7 +10,7 @@
 //! | `values` | value parsers that several commands share |
 
 pub(crate) mod external_volume;
-mod help;
+pub(crate) mod help;
 pub(crate) mod local_file;
 mod plurals;
 pub(crate) mod secret_file;
@@ -82,7 +82,7 @@ pub(crate) fn command_line() -> clap::Command {
     let mezzo = Arguments::command();
     let template = help::template(&mezzo);
     let mezzo = text_only::hide_output_flag(help::list_connection_flags_once(mezzo), "");
-    plurals::add_aliases(mezzo).help_template(template)
+    plurals::add_aliases(help::put_common_flags_first(mezzo)).help_template(template)
 }
 
 /// Returns `mezzo` and every command below it, each with the flags that it inherits.

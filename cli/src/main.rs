@@ -56,6 +56,10 @@ fn main() -> ExitCode {
 
 fn run() -> ExitCode {
     let argv = Vec::from_iter(std::env::args_os());
+    if let Some(mut mezzo) = arguments::help::with_all_commands(&argv) {
+        return if mezzo.print_help().is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE };
+    }
+
     // clap's `exit` prints the help or the version and exits with 0, or prints a usage error and
     // exits with 2.
     let matches = arguments::command_line()

@@ -34,7 +34,8 @@ use self::failure::Failure;
 
 /// Maximum length of a table cell in characters, except in the last column. Every row is padded to
 /// the longest cell of each column, so one very long name would otherwise enlarge all rows. Ids
-/// have at most 255 bytes, so they fit.
+/// have at most 255 bytes, so they fit. A longer text is truncated, and `--output json` shows all
+/// of it.
 const CELL_CHARS_MAX: usize = 256;
 
 /// Temporary content of the last column while the table is laid out. It marks the end of the other
@@ -47,7 +48,7 @@ pub(crate) enum Format {
     /// Human-readable columns; may change between versions.
     Table,
     /// An array for a list, otherwise an object. Keys are in snake case and name their unit, and
-    /// times are RFC 3339. Fields are never renamed or removed.
+    /// times are RFC 3339.
     Json,
 }
 

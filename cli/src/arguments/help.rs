@@ -1,28 +1,51 @@
-//! The layout of the help. `mezzo --help` groups the commands by purpose, and lists the connection
-//! flags for all of them.
+//! The layout of the help. `mezzo --help` groups the everyday commands by purpose, and lists the
+//! connection flags for all commands.
 //!
 //! clap has only one heading for subcommands, so a template replaces its list. The commands are not
 //! hidden, and stay available to completions and suggestions.
 
+use std::ffi::OsString;
+
 use clap::{Arg, Command};
 
-use super::hidden_connection_flags;
+use super::{command_line, hidden_connection_flags};
 
-/// Title and commands of each group, in the order of the help. Commands that a build lacks are
-/// skipped.
-const GROUPS: &[(&str, &[&str])] = &[
-    ("Basic", &["dev", "app", "run", "job", "service", "secret", "backup", "notify", "ui"]),
-    ("Task", &["ps", "logs", "top", "stats", "resize", "kill"]),
-    ("Debugging", &["events", "explain", "exec", "debug", "attach", "port-forward", "fs", "cp"]),
-    ("Cluster", &["cluster", "status", "doctor", "agents", "masters", "frameworks", "plugins"]),
-    ("Resource", &["images", "volumes", "routes", "domain", "quota", "weights"]),
-    (
-        "Maintenance",
-        &["drain", "deactivate", "reactivate", "maintenance", "mark-agent-gone", "log"],
-    ),
-    ("Access", &["login", "whoami", "context", "users", "logins", "can-i", "certs", "hash-secret"]),
+/// A title, and the names of commands.
+type Group = (&'static str, &'static [&'static str]);
+
+/// The commands for daily work, by group. Commands that a build lacks are skipped.
+const EVERYDAY: &[Group] = &[
+    ("Basic", &["dev", "app", "job", "run", "service", "secret", "backup"]),
+    ("Observing", &["status", "events", "routes", "ps", "logs", "top", "exec", "notify", "ui"]),
+    ("Machine", &["cluster", "agents", "drain", "reactivate", "doctor"]),
+    ("Access", &["login", "context", "users", "logins"]),
+];
+
+/// The commands that only `mezzo help --all` lists.
+const RARE: &[Group] = &[
+    ("Task", &["stats", "resize", "kill", "debug", "attach", "port-forward", "fs", "cp"]),
+    ("Administration", &["images", "volumes", "domain", "quota", "masters", "plugins"]),
+    ("Repair", &["mark-agent-gone", "log"]),
+    ("Mesos", &["frameworks", "explain", "weights", "deactivate", "maintenance"]),
+    ("Security", &["can-i", "certs", "hash-secret"]),
     ("Daemon", DAEMONS),
-    ("Other", &["completion", "version", "help"]),
+    ("Other", &["whoami", "completion", "version", "help"]),
+];
+
+/// The flags with which the help of `mezzo app create` begins.
+const FIRST_FLAGS: [&str; 12] = [
+    "image",
+    "build",
+    "route",
+    "instances",
+    "env",
+    "secret",
+    "mount",
+    "cpus",
+    "mem",
+    "health-http",
+    "wait",
+    "dry-run",
 ];
 
 const DAEMONS: &[&str] = &["master", "agent", "app-scheduler", "service-scheduler", "router"];
@@ -35,12 +58,43 @@ pub(super) const WIDTH_MAX: usize = 100;
 
 /// Returns the help template for the top-level command `mezzo`.
 pub(super) fn template(mezzo: &Command) -> String {
+    let groups = template_with(mezzo, EVERYDAY);
+    format!("{groups}\n\nMore commands: mezzo help --all")
+}
+
+/// Returns the command whose help lists all commands, if `argv` asks for that help. clap's own
+/// command `help` takes no flags.
+pub(crate) fn with_all_commands(argv: &[OsString]) -> Option<Command> {
+    if argv.get(1..)? != ["help", "--all"] {
+        return None;
+    }
+    let mezzo = command_line();
+    let template = template_with(&mezzo, &[EVERYDAY, RARE].concat());
+    Some(mezzo.help_template(template))
+}
+
+fn template_with(mezzo: &Command, groups: &[Group]) -> String {
     let mut template = String::from("{about}\n\n{usage-heading} {usage}\n\n");
-    for (title, names) in GROUPS {
+    for (title, names) in groups {
         template += &format!("{}\n", group(mezzo, title, names).render_help().ansi());
     }
     let style = mezzo.get_styles().get_header();
     format!("{template}{style}Options:{style:#}\n{{options}}")
+}
+
+/// Moves [`FIRST_FLAGS`] to the top of the help of `mezzo app create`.
+pub(super) fn put_common_flags_first(mezzo: Command) -> Command {
+    let arrange = |flag: Arg| {
+        let position = FIRST_FLAGS.iter().position(|name| flag.get_long() == Some(name));
+        match position {
+            Some(position) => flag.help_heading(None).display_order(position),
+            None if flag.is_positional() || flag.get_help_heading().is_some() => flag,
+            None => flag.help_heading("More options"),
+        }
+    };
+    mezzo.mut_subcommand("app", |app| {
+        app.mut_subcommand("create", |create| create.mut_args(arrange))
+    })
 }
 
 /// Returns a command whose help is the section of one group, so that clap wraps and styles the
@@ -110,40 +164,51 @@ fn own_copy<'a>(command: &'a Command, id: &clap::Id) -> Option<&'a Arg> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::arguments::{all_commands, command_line};
+    use crate::arguments::all_commands;
 
     fn message(line: &str) -> String {
         command_line().try_get_matches_from(line.split(' ')).expect_err(line).to_string()
     }
 
-    fn grouped_names() -> Vec<&'static str> {
-        GROUPS.iter().flat_map(|(_, names)| names.iter().copied()).collect()
+    fn listed_names(help: &str) -> Vec<&str> {
+        let (commands, _) = help.split_once("\n\nOptions:\n").expect(help);
+        let names = commands.lines().filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
+        names.filter(|name| !name.is_empty()).collect()
     }
 
     #[test]
-    fn every_command_is_in_exactly_one_group() {
-        let mezzo = command_line();
-        let mut defined = Vec::from_iter(mezzo.get_subcommands().map(Command::get_name));
-        defined.push("help");
+    fn help_with_all_lists_every_command_once() {
+        let mut mezzo = with_all_commands(&["mezzo", "help", "--all"].map(OsString::from)).unwrap();
+        let mut defined =
+            Vec::from_iter(mezzo.get_subcommands().map(|it| it.get_name().to_owned()));
+        defined.push("help".to_owned());
         defined.sort_unstable();
-        let mut grouped = grouped_names();
-        grouped.sort_unstable();
-        assert_eq!(grouped, defined);
+
+        let help = mezzo.render_long_help().to_string();
+        let mut listed = listed_names(&help);
+        listed.sort_unstable();
+        assert_eq!(listed, defined);
     }
 
     #[test]
-    fn every_form_of_help_lists_groups_and_options() {
+    fn every_form_of_help_lists_the_everyday_commands_and_ends_with_the_way_to_more() {
         for line in ["mezzo", "mezzo -h", "mezzo --help", "mezzo help"] {
             let help = message(line);
-            let (commands, options) = help.split_once("\n\nOptions:\n").expect(line);
-            let names =
-                commands.lines().filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
-            let names = Vec::from_iter(names.filter(|name| !name.is_empty()));
-            assert_eq!(names[..3], ["dev", "app", "run"], "{help}");
-            assert_eq!(names, grouped_names(), "{help}");
-            assert!(commands.contains("\n\nTask commands:\n  ps"), "{help}");
-            assert!(options.contains("--master <MASTERS>"), "{help}");
+            assert_eq!(listed_names(&help).len(), 25, "{help}");
+            assert!(help.contains("--master <MASTERS>"), "{help}");
+            assert!(help.trim_end().ends_with("mezzo help --all"), "{help}");
         }
+    }
+
+    #[test]
+    fn help_of_app_create_begins_with_the_common_flags() {
+        let help = message("mezzo app create -h");
+        let (start, _) = help.split_once("\n\nMore options:\n").expect(&help);
+
+        let definitions =
+            start.lines().filter(|line| line.starts_with("  -") || line.starts_with("      --"));
+        let flags = definitions.filter_map(|line| line.split_once("--")?.1.split(' ').next());
+        assert_eq!(Vec::from_iter(flags), [&FIRST_FLAGS[..], &["help", "version"]].concat());
     }
 
     #[test]

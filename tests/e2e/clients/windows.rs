@@ -1,5 +1,9 @@
 //! The suite `client`: runs every command of the client for Windows under Wine, against a secure
 //! cluster.
+//!
+//! The client is a debug build for `x86_64-pc-windows-gnu`. Untested are MSVC, `zk://` and
+//! `srv://`, colours, and arrow keys, Ctrl-C and resizing in `exec -it`. The client for macOS only
+//! passes `cargo check`, without the C code of `ring`.
 
 mod laptop;
 
@@ -45,7 +49,7 @@ fn every_command_works_under_wine() {
     inspect_cluster(laptop, &agent);
     change_cluster(laptop, &mut cluster, &agent);
 
-    let help = laptop.run("help");
+    let help = laptop.run("help --all");
     let lines =
         help.split_once("Options:\n").unwrap().0.lines().filter_map(|line| line.strip_prefix("  "));
     let names = lines.filter_map(|line| line.split(' ').next()).filter(|name| !name.is_empty());
