@@ -1,5 +1,5 @@
 //! Sets linker options that reduce the daemons' memory
-//! (docs/development/performance.md#idle-memory), and the time that a development build needs to
+//! (docs/reference/performance.md), and the time that a development build needs to
 //! start.
 
 use std::env;

@@ -1,5 +1,7 @@
 //! The agent's command-line flags. Names match Mesos where Mesos has the flag; underscores work
 //! too.
+//!
+//! `master/src/flags.rs` lists the steps to add a flag.
 
 pub(crate) mod access;
 mod disks;

@@ -8,6 +8,10 @@
 //! The output files are the only buffer. Tasks, rotation and garbage collection therefore never
 //! wait for the sink.
 //!
+//! Tasks cannot choose or avoid the sink. The output of `mezzo exec`, and of other containers that
+//! are launched through the agent's API, is not sent. Lines are lost if the sink crashes before it
+//! has stored lines that are settled, or if the task deletes its own output file.
+//!
 //! | Module | Contents |
 //! |---|---|
 //! | `address` | The value of `--log-sink` |

@@ -1,4 +1,4 @@
-//! The agent's metrics, under the names that Mesos documents (`docs/operations/monitoring.md`).
+//! The agent's metrics, under the names that Mesos documents (`docs/operate/monitoring.md`).
 
 mod disks;
 mod kernel;

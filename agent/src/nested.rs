@@ -33,8 +33,9 @@ pub(crate) use self::record::{Owner, Record};
 use self::supervisor::Supervisor;
 use crate::AgentError;
 
-/// Maximum number of containers of all callers and of one principal, including ended containers
-/// that were not removed.
+/// Maximum number of nested containers, standalone containers and sessions with an id, of all
+/// callers and of one principal. Ended containers count until they are removed. A further launch
+/// gets 503.
 const CONTAINERS_MAX: usize = 4096;
 const CONTAINERS_PER_PRINCIPAL: usize = 1024;
 

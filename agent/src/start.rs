@@ -198,7 +198,7 @@ pub fn run(
     shutdown: BoxFuture<'static, Shutdown>,
 ) -> BoxFuture<'static, Result<(), AgentError>> {
     // The boxes make rustc compile this daemon once, in its own crate
-    // (docs/decisions/0002-two-profiles.md).
+    // (docs/develop/decisions.md).
     Box::pin(start_and_serve(flags, heartbeat, ready, shutdown))
 }
 

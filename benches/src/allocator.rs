@@ -3,6 +3,17 @@
 //! The cluster sizes come from Mesos' `HierarchicalAllocator_BENCHMARK_Test`. The notes of the
 //! results quote Mesos' published times, which were measured on other hardware. `baseline` is a
 //! minimal DRF allocator that is measured in the same round.
+//!
+//! - `cycle-AxF`: one cycle offers A free agents to F frameworks.
+//! - `declined-AxF`: the same, while filters that never expire accumulate after each cycle.
+//! - `labels`, `volumes`: each agent has a reservation with its own label, or a persistent volume.
+//! - `quota-N`: N agents and N roles with quotas, as in Mesos' `LargeAndSmallQuota`.
+//! - `freed`, `idle`, `revived`: among 50,000 agents, one task ends, nothing changes, or one
+//!   framework revives its offers.
+//!
+//! Two things keep the allocator fast. Identical agents and their offers share one description of
+//! their resources. And frameworks and roles stay sorted by share, so an allocation re-sorts only
+//! its framework, that framework's role and the role's parents.
 
 mod baseline;
 pub mod fixture;

@@ -9,6 +9,11 @@
 //! - `load`: frameworks that launch tasks.
 //! - `http`: a minimal HTTP client.
 //! - `state`, `watchers`, `pollers`, `scale`, `secured`, `guarded`: one benchmark each.
+//!
+//! All processes share the machine's CPUs, so each result includes the cost of generating the load.
+//! The master uses transparent huge pages, as advised for large clusters, and the frameworks use
+//! compact updates, like Mezzo's schedulers. The crate's tests run these benchmarks with twenty
+//! agents, and check their correctness but not their speed.
 
 mod fixture;
 mod guarded;

@@ -3,6 +3,13 @@
 //!
 //! The app writes the time in a loop, so its longest gap is the downtime of either method. The
 //! upload is the traffic that reaches the storage's machine.
+//!
+//! The app has 2 GiB of random data in files of 16 MiB, for which the benchmark needs 8 GB of disk.
+//! Each of three rounds overwrites 1 % of the data, in pieces of 1 MiB. Both goals are a tenth of
+//! the baseline.
+//!
+//! The storage is SeaweedFS on the same computer. A slower network would lengthen only the
+//! baseline's downtime. The app writes little else, so its pause is close to the shortest possible.
 
 use std::fs::{self, File};
 use std::io::Read;

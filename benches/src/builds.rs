@@ -1,4 +1,8 @@
 //! `builds`: the time of `mezzo images build`, against BuildKit on the same machine.
+//!
+//! Both build one Dockerfile in turns, after a round that fills their caches, and end with a
+//! compressed image in their store. The Dockerfile copies files of 1 kB, and runs a command before
+//! and after that copy. The goal is BuildKit's time. The benchmark needs micromamba and Go.
 
 use std::fs;
 use std::path::Path;

@@ -1,5 +1,14 @@
 //! `control-plane`: the CPU time that masters and schedulers need for a task's whole life, compared
 //! with Kubernetes. Both sides use TLS and store their state on disk, and neither runs a container.
+//!
+//! A round has 500 tasks on 100 machines, after a first batch that warms both sides up. Mezzo
+//! scales an app on the host's network up and down, and its simulated agents send heartbeats. For
+//! Kubernetes, a script creates the pods, reports them as running and as ended, and deletes them.
+//! The API server, etcd and the scheduler count.
+//!
+//! The script sends JSON, which costs more than a kubelet's Protocol Buffers. But its machines are
+//! only records, and no kubelet or controller watches the pods, so a real Kubernetes has further
+//! costs.
 
 use std::path::Path;
 use std::process::{Command, Stdio};

@@ -2,6 +2,41 @@
 //! line.
 //!
 //! - `service`: the interface that `mezzo`, `nomad` and `swarm` implement.
+//!
+//! The benchmark takes the path of users: `mezzo cluster init --agent`, TLS, the app scheduler, the
+//! cluster network and the router. The image has BusyBox's web server, and is already on the
+//! machine. Docker runs as a private daemon.
+//!
+//! - `first-answer`: from the command that scales the app until its only instance answers. The
+//!   systems take turns for nine rounds.
+//! - `cpu`: the CPU time of the whole machine to start and stop 100 instances, divided by 100. It
+//!   includes kernel threads, so run it on an idle machine. Two runs of the same programs have
+//!   differed by a third, for unknown reasons.
+//! - `memory-idle`: the PSS of all of Mezzo's processes, after the first instance has ended.
+//!
+//! The rivals answer on a host port, without a router. Nomad uses Docker's bridge, has no TLS, and
+//! keeps its state in memory. Swarm uses an overlay network without virtual addresses and routing
+//! mesh. It sets that network up again for each first instance, while Mezzo keeps its network.
+//!
+//! # Where the cost is
+//! The CPU profile is flat. The agent takes almost half of the processes' time, two thirds of that
+//! in the kernel. Its largest items, each 4 to 5 %, are opening files, the network namespace, the
+//! veth pair and nftables. Master and app scheduler together take a quarter.
+//!
+//! `pmap -X PID` shows a daemon's memory, of which three parts matter:
+//!
+//! - Code is the largest part. A page fault also maps the neighbouring pages, so unused code costs
+//!   memory if it lies beside used code. Each daemon is therefore compiled in its own crate, and
+//!   crates outside the hot paths are optimised for size. Directly after a build more code is
+//!   mapped, because the page cache holds the file in larger folios. Folding identical functions
+//!   saves nothing, and grouping functions by name saves about 2 MiB.
+//! - The loader reads all relocations at each start, so `cli/build.rs` makes the linker pack them.
+//! - The heap peaks when an agent parses the kernel's type information. Each daemon returns its
+//!   free pages when it is ready, and an agent again when its eBPF programs have loaded. jemalloc's
+//!   thread then returns free pages within about ten seconds.
+//!
+//! Transparent huge pages enlarge a small heap several times. The daemons use them only with
+//! `MALLOC_CONF=thp:always`, or if the machine's setting is `always`.
 
 mod mezzo;
 mod nomad;

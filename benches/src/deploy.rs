@@ -1,5 +1,16 @@
 //! `deploy`: the time from a changed line to the first new response, against Podman with a registry
 //! and Nomad.
+//!
+//! The systems take turns for nine rounds, after a deployment that fills their caches. The base
+//! image has 128 MiB in 4,096 files. Of the Dockerfile's seven steps, the last three run again. The
+//! goal is half the baseline's time.
+//!
+//! Mezzo runs `mezzo app update --build` on one machine with TLS, and answers through the router.
+//! Its old instance answers until the new instance is ready. With more agents, Mezzo would also
+//! wait for a second copy of the new layers.
+//!
+//! The baseline runs `podman build`, `podman push` to a local registry, and `nomad job run`. Nomad
+//! has no TLS and keeps its state in memory. Its old instance stops first, to free the host port.
 
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};

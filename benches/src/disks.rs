@@ -1,4 +1,8 @@
 //! `disks`: the cost of disk limits, on the file system of the temporary directory.
+//!
+//! That file system decides whether the agent uses project quotas or measures. `launch-rate`
+//! compares the agent with an agent that enforces no disk limits. `idle-cpu` is the CPU time of the
+//! whole agent with 1,000 sleeping tasks of 100 files each.
 
 use std::time::{Duration, Instant};
 

@@ -4,6 +4,10 @@
 //! server-like mix. Each runs alternately with and without the eBPF programs. The comparison uses
 //! CPU time, which does not depend on other load. The notes add the kernel's own run-time
 //! statistics.
+//!
+//! Each result is a small difference between two noisy measurements, so only a dedicated machine
+//! can show whether a goal is met. `switch` leaves out the histogram of `--run-queue-histogram`,
+//! which agents record by default. `switch-with-histogram` includes it.
 
 mod fixture;
 mod work;

@@ -1,5 +1,8 @@
 //! `exec`: a command in a running task, compared with Podman, and the start of a pod, compared with
 //! single tasks.
+//!
+//! `mezzo exec TASK true` goes through the master, and its goal is a fifth of `podman exec`. The
+//! goal of a pod with three tasks is the time of three single tasks.
 
 use std::process::Command;
 use std::time::{Duration, Instant};

@@ -5,6 +5,16 @@
 //!
 //! - `tenants`: frameworks whose tasks fill the cluster.
 //! - `probe`: a framework that records its first offer from each new leader.
+//!
+//! The cluster has twenty frameworks, a client that writes to the registry, and 40,000 agents with
+//! 400,000 tasks. Each task has an address on the cluster network, which is `local`, because no
+//! range has 40,000 subnets. All times start at the `kill -9` of the leader. In `host-loss` the
+//! leader gets SIGSTOP instead, so the followers wait for the election timeout.
+//!
+//! The size of the cluster matters little, because each follower keeps the registry in memory. A
+//! new leader visits only each framework, and each unreachable agent with its tasks. When the
+//! leader's connections close, the followers stand for election in the order of their ids, so that
+//! they do not split the vote. The helper `mezzo-memory` makes those connections close at once.
 
 mod probe;
 mod tenants;

@@ -1,6 +1,24 @@
 //! `gangs`: the time until all ranks of a gang run, through the command line, against Slurm.
 //!
 //! - `slurm`: Debian's Slurm on the same machines.
+//!
+//! Four ranks start on four idle machines, which are network namespaces, and each sends a UDP
+//! datagram. The systems take turns for 15 rounds. The goal is a fifth of Slurm's time.
+//!
+//! - `start-sbatch`: like `mezzo job run`, `sbatch` queues a job that outlives the client. The job
+//!   waits for the next pass of Slurm's scheduler, which comes once a second, so the rounds spread
+//!   their commands over that second.
+//! - `start-srun`: Slurm's fastest way. The client starts the tasks itself, and the job ends with
+//!   the client. This goal is below the time of Mezzo's replacement of a single instance.
+//!
+//! Mezzo uses TLS, stores the run and its tasks first, and gives each rank a container with an
+//! address, a name and a filter. Slurm uses MUNGE, has no accounting database, and starts plain
+//! processes. Neither uses an image. Slurm has `batch_sched_delay=0`, because a job would otherwise
+//! wait until the last pass is 3 s old, which would charge Slurm for the previous round.
+//!
+//! With debug programs on two processors, the processors limit Mezzo. The command line, the
+//! scheduler with the master, the containers, and the wait for the peers each take about a quarter
+//! of the time.
 
 mod slurm;
 

@@ -3,6 +3,18 @@
 //!
 //! - `podman`: Podman with its own storage.
 //! - `layers`: a large image of real files.
+//!
+//! The registry is on loopback, and Podman starts with an empty store and `runc`.
+//!
+//! - `start-overhead`: tasks with and without a cached image take turns, and run the same static
+//!   program. Most of the difference is mounts: the overlay, and those below `/dev`, `/sys` and
+//!   `/etc`.
+//! - `run-podman`: until `true` has ended in a cached image, against `podman run --rm --network
+//!   host`.
+//! - `command-podman`: the whole command `mezzo run --image`, without TLS, against Podman with
+//!   `crun`.
+//! - `pull-podman`: pulls, unpacks and syncs 300 MB of files in 20 gzip layers.
+//! - `pulls-of-crowd`: the downloads of the manifest when 1,000 tasks need a missing image.
 
 mod layers;
 mod podman;

@@ -9,6 +9,22 @@
 //! - `open_loop`: latency and disk syncs at a fixed launch rate.
 //! - `exec`: the agent's time from launch request to exec.
 //! - `many_tasks`: exit latency, memory, idle CPU and recovery with a thousand running tasks.
+//!
+//! # Where the cost is
+//! A launch consists of one sync of the master's log, the sandbox, the cgroups, a fork into new
+//! namespaces, about twenty mounts, two execs, and the messages. More than half of its CPU time is
+//! in the kernel, where cgroups, forks and the mount namespace are the largest items. Isolation
+//! needs most of that work. No function of the agent stands out.
+//!
+//! A launch reads back no limit of CPU or memory, and the agent does not search the v1 hierarchies
+//! after a pid namespace has ended. Launches of one user share a lookup in the name service for one
+//! second. Together these savings are small.
+//!
+//! When a command exits, its init process writes the exit status file and exits. The status then
+//! travels through launcher, agent and master without a sync, a timer or polling. The launcher sees
+//! the exit only after the kernel has removed the container's processes and namespaces. Init could
+//! report it earlier, but other processes of the task might then still use resources that the
+//! master offers again. A safe early report would need a second message that frees the resources.
 
 pub mod comparison;
 mod cost;

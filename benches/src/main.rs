@@ -40,6 +40,14 @@
 //! - `page`: requests to an app.
 //! - `simulators`: simulated agents.
 //! - `result`: the output format and statistics.
+//!
+//! All processes run on one machine, over loopback. Each round gives the ratio of Mezzo's figure to
+//! the baseline's, and a result has the median of these ratios. The two medians and the ratio can
+//! come from different rounds, so in a close race they can disagree.
+//!
+//! Times from a busy machine are unreliable, but counts and ratios remain useful. With a
+//! non-preemptive kernel, a thread that wakes up can wait 4 ms for a CPU, and a launch wakes a
+//! dozen threads in turn. Each result therefore records the load and the scheduling class.
 
 mod administrator;
 mod allocator;

@@ -8,6 +8,22 @@
 //! - `outage`: cuts machines off, and observes the cluster from outside.
 //! - `series`: repeats an experiment, and turns its samples into results.
 //! - `single`: the loss of an app's only instance.
+//!
+//! Each of five rounds sets up three masters and three agents in network namespaces, with TLS. A
+//! web server without an image runs on each agent, and a client requests its page through each
+//! surviving router. The benchmark takes a machine off the network, which the other machines cannot
+//! tell from a power loss. The rounds spread their cuts over the interval between two heartbeats.
+//!
+//! The rows give the time from the cut until:
+//!
+//! - `routers`: the last request ends that took 250 ms or longer.
+//! - `suspect`: `mezzo app show` lists the lost instance as unknown.
+//! - `dns`: another agent leaves the machine out. A client may keep the old answer for a second
+//!   more.
+//! - `replacement-nomad`, `single-…`: the command of a new instance runs.
+//! - `capacity…`: three instances have answered, which includes the new instance's first health
+//!   check.
+//! - `launch…`: `mezzo app scale` has started an instance, after the loss of the leading master.
 
 pub mod agents;
 pub mod clients;

@@ -1,5 +1,4 @@
-//! `rivals`: runs the same workload on Mezzo, Mesos and Nomad. `docs/development/performance.md`
-//! explains the method.
+//! `rivals`: runs the same workload on Mezzo, Mesos and Nomad.
 //!
 //! - `round`: the workload and its measurements.
 //! - `probe`: observes the start of tasks.
@@ -10,6 +9,40 @@
 //! - `framework`: the scheduler that drives both Mezzo and Mesos.
 //! - `daemon`: runs and removes a rival's processes.
 //! - `client`: JSON over HTTP.
+//!
+//! # Method
+//! The benchmark needs x86-64 and `micromamba`, `mamba` or `conda`. Its first run installs Nomad
+//! 1.11 from conda-forge and Mesos 1.11 from PyPI into `target/rivals` and `target/libmesos`.
+//!
+//! Mezzo and each rival take turns for three rounds, in alternating order. Each turn starts a fresh
+//! cluster of one node. A task is a Bash command, and counts as running when its UDP datagram
+//! arrives, so delays in a system's status reports do not count.
+//!
+//! - `first-task`: from the start of the daemons until the first task runs. That includes the
+//!   election, before which Nomad waits 1 to 2 s.
+//! - `memory-idle`: the PSS of all processes, one second after that task, which exits at once.
+//! - `latency`: from the submission until the task runs, for 25 long-running tasks, one at a time.
+//! - `memory-per-task`: the growth while those tasks run, divided by 25. Helper processes count;
+//!   the tasks and kernel memory do not.
+//! - `throughput`: 100 short tasks in one request, while the 25 tasks keep running.
+//!
+//! The systems do not do the same work:
+//!
+//! - Mezzo runs master, agent and launcher without tuning, and stores its state on disk. A task
+//!   gets cgroups, namespaces, seccomp and an init process. The framework already holds an offer.
+//! - Mesos stores its state on disk, gets the same calls, and isolates nothing (the launcher
+//!   `posix`). Its master makes offers every 5 ms, and its agent waits at most 5 ms before it
+//!   registers. Both settings default to 1 s.
+//! - Nomad keeps its state in memory, and isolates nothing (`raw_exec`). A task is a batch job that
+//!   Nomad must still schedule, and gets an executor and a log collector. Update checks, the
+//!   detection of clouds, unused drivers and the collection of finished allocations are off.
+//!
+//! The rows `apps-…-nomad` remove two differences: Mezzo must schedule each task as a new app, and
+//! Nomad's log collector is off. All tasks keep running there, because the app scheduler would
+//! replace a task that ends.
+//!
+//! Each turn removes its processes, cgroups and files, also after an error. If a signal kills the
+//! benchmark, the rivals exit too, but the temporary directory and Mezzo's processes can remain.
 
 pub mod apps;
 mod client;

@@ -3,6 +3,17 @@
 //!
 //! - `servers`: starts the proxies and the backend.
 //! - `load`: sends requests, and measures their cost.
+//!
+//! The backend is an nginx that answers with two bytes. Each proxy has one worker per CPU, reuses
+//! its connections to the backend, sets the `X-Forwarded-*` headers, and writes no access log.
+//! `wrk` sends HTTP/1.1 requests over 64 connections that stay open, so handshakes hardly count.
+//! Only the proxy's own CPU time counts, including its time in the kernel.
+//!
+//! With 10,000 routes, all requests go to one route. The idle connections have made one request
+//! each, and the kernel's socket buffers do not count.
+//!
+//! The router makes four system calls per request, and spends 58 % of its time outside the kernel.
+//! No function of Mezzo or hyper exceeds 1.5 %.
 
 mod load;
 mod servers;

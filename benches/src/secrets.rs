@@ -1,4 +1,7 @@
 //! `secrets`: the time that secrets from the masters' store add to a launch.
+//!
+//! Tasks with five secrets in variables and tasks without secrets take turns for 300 rounds, on a
+//! cluster from `mezzo cluster init`. The time runs from ACCEPT to `TASK_RUNNING`.
 
 use std::time::Duration;
 

@@ -1,4 +1,15 @@
 //! `services`: Kafka as a service, compared with the same servers started by `kafka.sh`.
+//!
+//! The benchmark starts 20 brokers, and measures the throughput of three. It needs 8 GiB of memory.
+//!
+//! Before a broker starts, the script formats its directory with Java, and the service compiles one
+//! class, which takes as long. The service also starts containers, and checks readiness every two
+//! seconds. With Kafka's default election timeout, a new broker spins until a controller answers,
+//! and so delays a controller on the same machine. Both sides raise that timeout.
+//!
+//! The producer runs on one half of the CPUs and the brokers on the other half, as if the client
+//! had its own machine. A client on the brokers' saturated CPUs sees 13 to 20 % less throughput.
+//! CPU cgroups cause that loss without Mezzo too, and most of all with a cgroup for each broker.
 
 use std::process::Command;
 use std::time::Instant;

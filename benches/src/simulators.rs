@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 use mezzo_tests_harness::binary;
 
-/// Enables transparent huge pages in jemalloc, as docs/operations/install.md advises for large
+/// Enables transparent huge pages in jemalloc, as docs/operate/install.md advises for large
 /// clusters.
 pub const LARGE_PAGES: (&str, &str) = ("MALLOC_CONF", "thp:always");
 

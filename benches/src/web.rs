@@ -1,5 +1,11 @@
 //! `web`: the web interface of a large cluster with simulated agents. `web/bench/measure.js` drives
 //! Chromium.
+//!
+//! The cluster has 20,000 agents and 400,000 running tasks.
+//!
+//! - `first-rows`: until a new tab shows tasks, against a cluster with 100 tasks.
+//! - `launches`: the slowdown from 100 connections that watch the overview, agents and tasks.
+//! - `heap`: a tab's largest heap in five minutes of scrolling, with 200 launches a second.
 
 mod tabs;
 

@@ -76,7 +76,7 @@ pub(crate) use routes::{GUARDED_ENDPOINTS, endpoint, is_under, router, static_ro
 pub(crate) use scheduler_http::Encoding;
 
 /// Maximum size of a request body or gRPC message in bytes; enough for an ACCEPT with tens of
-/// thousands of tasks.
+/// thousands of tasks. A larger request gets 413, or gRPC's `OUT_OF_RANGE`.
 pub(crate) const MAX_MESSAGE_BYTES: usize = 64 * 1024 * 1024;
 
 /// State shared by all handlers.

@@ -1,5 +1,26 @@
 //! Flags of the master. Names match those of Mesos where it has the flag, and may be written with
 //! underscores.
+//!
+//! # Add a flag
+//! These steps also hold for the agent and for other commands. `git grep 'offer.timeout'` shows all
+//! places that handle an existing flag.
+//!
+//! 1. If Mesos has the flag, use its name with hyphens, and add the underscores as an `alias`.
+//! 2. Add the field here, in `agent/src/flags.rs` or in `cli/src`. Choose a default that keeps
+//!    existing clusters working, and set `help_heading`. For a daemon, extend `flag_values`, so
+//!    that `/flags` shows the flag.
+//! 3. The doc comment is the help. Begin with a noun or a verb, and give the unit.
+//! 4. A master's flag gets its variable automatically, such as `MEZZO_MASTER_WORK_DIR`. An agent's
+//!    flag needs `env = "MEZZO_NAME"`. A list needs a `value_delimiter`, so that one variable can
+//!    hold several values.
+//! 5. Reject invalid values with a `value_parser`, whose error states the rule. Parse durations and
+//!    sizes with `mezzo-types`, and set `value_name` to `TIME` or `SIZE`.
+//! 6. Take the path of a file instead of a secret, because the process list and `/flags` show
+//!    values.
+//! 7. A core reads no flags. Pass the value in its `Config`, as in `master/core/src/config.rs`.
+//! 8. Test the behaviour in the core, and check in `tests/e2e` that the flag takes effect.
+//! 9. The reference of commands is generated. List a difference from Mesos in
+//!    `docs/mesos/migrate.md`.
 
 pub(crate) mod access;
 pub(crate) mod allocation;

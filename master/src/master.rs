@@ -138,7 +138,7 @@ pub fn run(
     shutdown: BoxFuture<'static, ()>,
 ) -> BoxFuture<'static, Result<(), MasterError>> {
     // The boxes make rustc compile this daemon once, in its own crate
-    // (docs/decisions/0002-two-profiles.md).
+    // (docs/develop/decisions.md).
     Box::pin(start_and_serve(flags, heartbeat, ready, shutdown))
 }
 

@@ -1,5 +1,12 @@
-//! Metrics of the master, under the names in Mesos' `docs/operations/monitoring.md`. Values are
+//! Metrics of the master, under the names in Mesos' `docs/operate/monitoring.md`. Values are
 //! counted as events happen or read on request; the cost does not depend on the cluster's size.
+//!
+//! Only the leader reports tasks, agents, frameworks and resources, and these counters restart at 0
+//! with each leader.
+//!
+//! Mezzo lacks Mesos' metrics of offer filters and suppressed roles, which `mezzo explain role`
+//! replaces. It also lacks those of unreachable operations, which stay `pending`, and of the HTTP
+//! cache, overlays, resource providers and CSI plugins.
 //!
 //! | module | metrics |
 //! |---|---|

@@ -1,4 +1,9 @@
 //! Decides from a TCP probe whether a machine is running.
+//!
+//! A running kernel accepts or refuses the connection, even if the agent is busy or stopped. An
+//! agent behind a blocked port can therefore become suspect only by its silence, and `mezzo status`
+//! warns of that. The same holds, without a warning, behind a NAT gateway that refuses connections,
+//! and for an agent that reaches the leader through loopback.
 
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;

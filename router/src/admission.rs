@@ -3,6 +3,13 @@
 //! A connection belongs to no app, because each of its requests may name another host. It is safe
 //! from eviction only while a request has a [`Permit`](crate::capacity::Permit), so the shares of
 //! requests also limit the connections that an app can keep.
+//!
+//! A connection is *idle* while it has no request in progress. That includes the TLS handshake,
+//! incomplete headers, the router's own pages and closing. The idle time starts again after the
+//! handshake. At the limit, the oldest idle connection is closed; otherwise new clients wait.
+//!
+//! A client is an IPv4 address or an IPv6 /56 network. Beyond its share, it loses an idle
+//! connection of its own, or else the new connection.
 
 use std::net::IpAddr;
 use std::sync::Arc;

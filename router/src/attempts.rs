@@ -1,4 +1,7 @@
 //! Sends a request, and repeats it if that cannot make it take effect twice.
+//!
+//! A request reaches at most two backends, so a request that crashes its backend spares the others.
+//! A response that has begun is not repeated.
 
 use std::collections::HashSet;
 use std::mem;

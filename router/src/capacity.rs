@@ -7,6 +7,10 @@
 //! Shares even out only as requests end, so a few holders of endless requests could leave nothing.
 //! Each holder therefore has a small allowance. A request beyond it is a surplus, and yields to a
 //! request that is within its allowance and would otherwise be refused.
+//!
+//! A route of several apps counts for the app whose id sorts first. A request beyond the share of
+//! its role or app gets 503, and beyond the share of its client 429. A TCP route resets the
+//! connection instead. Below 512 connections, there are no allowances.
 
 use std::iter::zip;
 use std::rc::Rc;

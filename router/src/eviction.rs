@@ -2,6 +2,14 @@
 //!
 //! A candidate joins the queue itself, after it has waited for its client for [`EVICTION_GRACE`].
 //! A busy client therefore never takes the queue's lock, and an eviction needs no search.
+//!
+//! A request is *stalled* while its client lags behind the minimum rate, or has closed its sending
+//! side while the app is silent. Otherwise, a wait for the app, a quiet event stream and a quiet
+//! gRPC call are not stalled. A silent WebSocket or TCP connection is stalled only if one side has
+//! closed, if the client does not read, or if the client has never sent a byte.
+//!
+//! If only the buffered end of an HTTP/2 response is unread, its eviction or timeout closes the
+//! whole connection.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};

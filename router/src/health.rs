@@ -1,4 +1,10 @@
 //! The evidence about one backend, and the conclusions from it. No I/O.
+//!
+//! A router without a leader keeps its routes, but another app could get the port of an instance
+//! that has ended. A backend that refuses a probe therefore gets no more requests until the router
+//! has a leader again. The scheduler also assigns each agent's ports in rotation, so apps with
+//! fixed host ports should use ports below 31000. Both measures make a mix-up unlikely, but not
+//! impossible.
 
 use tokio::time::Instant;
 

@@ -1,5 +1,8 @@
 //! Holds the requests of a route whose backends start on demand or restart, until a backend accepts
 //! them. Their bodies stay unread meanwhile.
+//!
+//! The requests of a restarting Compose service wait up to 30 s. They wait only 3 s if the host has
+//! never worked, or if all its instances have refused connections for a minute.
 
 use std::collections::HashSet;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};

@@ -1,4 +1,4 @@
-//! The limits of the router. `docs/reference/limits.md` documents them for operators.
+//! The limits of the router.
 
 use std::num::NonZeroU64;
 use std::time::Duration;
@@ -10,7 +10,8 @@ use mezzo_limits::Rate;
 pub(crate) const BUFFER_BYTES: usize = 64 << 10;
 
 /// Maximum number of backends that a request may reach. It limits the harm of a request that
-/// crashes its backend.
+/// crashes its backend. A request that may have reached a backend is repeated only if it is
+/// idempotent and has no body. Otherwise it gets 502.
 pub(crate) const DELIVERIES_MAX: usize = 2;
 
 /// Maximum number of connections on which a request is tried, including the connections that close
@@ -161,7 +162,8 @@ pub(crate) const PAGES_MAX: usize = 4;
 /// uneven traffic.
 pub(crate) const OVERLOAD_MEMORY: Duration = Duration::from_secs(10);
 
-/// Maximum number of reported overloads, which keeps a report small.
+/// Maximum number of reported overloads, which keeps a report small. The mildest overloads are
+/// omitted.
 pub(crate) const OVERLOADS_MAX: usize = 100;
 
 /// Maximum number of headers of an HTTP/2 request, in which each cookie is a header. hyper allows
@@ -226,15 +228,17 @@ pub(crate) const STREAM_WINDOW_BYTES: u32 = 128 << 10;
 pub(crate) const CONNECTION_WINDOW_BYTES: u32 = 128 * STREAM_WINDOW_BYTES;
 
 /// Rate at which the client of an HTTP/2 connection may reset streams before their responses.
+/// Beyond it, the connection is closed. Trusted proxies are exempt.
 pub(crate) const RESET_RATE: Rate = Rate { per_second: NonZeroU64::new(100).unwrap(), burst: 500 };
 
 /// Maximum size of a ClientHello while any host has TLS passed through. Browsers send about 2 KiB.
 pub(crate) const HELLO_BYTES_MAX: u64 = 16 << 10;
 
-/// Maximum length of the token of an ACME challenge. Let's Encrypt uses 43 characters.
+/// Maximum length of the token of an ACME challenge. Let's Encrypt uses 43 characters. A request
+/// with a longer token is routed like any other request.
 pub(crate) const CHALLENGE_TOKEN_BYTES: usize = 128;
 
-/// Maximum number of lines that wait for the access log.
+/// Maximum number of lines that wait for the access log. Further lines are dropped and counted.
 pub(crate) const LOG_LINES_MAX: usize = 8192;
 
 /// Maximum length of each text that a client contributes to the access log.

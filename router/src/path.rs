@@ -1,5 +1,8 @@
 //! The normal form of a request's path. It only selects the route: the backend gets the original
 //! path.
+//!
+//! Only whole segments match. On a host that has a route with a path, the segments `.` and `..` get
+//! 400.
 
 use std::borrow::Cow;
 

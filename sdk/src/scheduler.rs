@@ -16,6 +16,14 @@
 //! If another scheduler has taken the framework over in the meantime, the master refuses the
 //! resubscription with "Framework failed over". That needs gRPC or protobuf, because Mesos' JSON
 //! has no field for the scheduler's generation.
+//!
+//! A task that is launched on an offer of an earlier subscription gets `TASK_DROPPED`, or
+//! `TASK_LOST` if the framework is not partition-aware. If the master refuses an ACCEPT, the SDK
+//! declines its offers, which would otherwise stay open.
+//!
+//! With the capability `COMPACT_UPDATES`, one call carries consecutive acknowledgements whose
+//! results the application does not await. The SDK never delays an acknowledgement to fill a batch.
+//! Over gRPC, it sets `errors_only` for all calls that are not awaited.
 
 mod api;
 pub(crate) mod calls;

@@ -1,4 +1,4 @@
-//! `mezzo cluster`, `mezzo users` and `mezzo login`, used as `docs/operations/cluster.md`
+//! `mezzo cluster`, `mezzo users` and `mezzo login`, used as `docs/operate/install.md`
 //! describes.
 
 use std::fs;

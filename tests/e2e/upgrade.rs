@@ -1,4 +1,4 @@
-//! The suite `upgrade`: the procedures of `docs/operations/upgrades.md`, on clusters that the
+//! The suite `upgrade`: the procedures of `docs/operate/upgrade.md`, on clusters that the
 //! previous release has set up.
 //!
 //! - `release`: the releases, and their installation on a machine

@@ -3,6 +3,9 @@
 //! No hook runs when a connected socket sends. So the agent borrows the socket, and connects it to
 //! its stable address again. The `connect` hook then keeps the backend, unless that has left the
 //! list. The socket keeps its port and its queued datagrams.
+//!
+//! Translating each packet instead would need a filter on every link, and would miss the tasks on
+//! the host's network. A socket remembers its backend for its last 8 stable addresses and ports.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::net::{IpAddr, Ipv4Addr, UdpSocket};

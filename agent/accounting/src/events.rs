@@ -1,4 +1,8 @@
 //! Events that the eBPF programs report through ring buffers.
+//!
+//! Each task may report a burst of 64 denials, and then 100 denials per second. Further denials are
+//! only counted. Denials have their own buffer, so a flood cannot hide an exit or an out-of-memory
+//! kill.
 
 use std::os::fd::{AsFd, BorrowedFd};
 use std::time::Duration;

@@ -2,6 +2,11 @@
 //!
 //! Refusing `bind` is not enough. A socket can be older than the protection, can outlive the
 //! allocation of its port, or can get its port from the kernel.
+//!
+//! The agent does not close such a socket, and the master offers the port again. So the next task
+//! may be unable to bind the port, or may lose packets if it shares the port with `SO_REUSEPORT`.
+//! The old socket keeps its established TCP connections, and can still send datagrams. A socket on
+//! an ephemeral port even keeps receiving after its task has ended.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;

@@ -1,4 +1,12 @@
 //! The eBPF features and the programs that implement them.
+//!
+//! Without the kernel's type information (BTF), only `network`, `devices`, `addresses` and the
+//! check of `bind` work. `oom_kills` needs the tracepoint `mark_victim` in the form of Linux 6.9,
+//! which Debian's 6.1 has too. The values of a feature that is off are omitted, and never reported
+//! as 0.
+//!
+//! After a change of the programs, run the suite `vm` with the filter `offered_ports::`, because
+//! the verifier of Linux 6.1 rejects some code that newer kernels accept.
 
 use std::collections::BTreeMap;
 use std::ffi::CStr;

@@ -1,4 +1,9 @@
 //! The ports and devices that a task may use.
+//!
+//! A task's ports also apply to its checks, its nested containers and `mezzo exec`, and in a
+//! network namespace that the task creates. A UDP socket may send without `bind`; the datagrams for
+//! its port are delivered and counted. A device that leaves the grant can no longer be opened, but
+//! open descriptors keep working.
 
 use std::net::Ipv4Addr;
 

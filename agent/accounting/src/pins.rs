@@ -2,6 +2,14 @@
 //!
 //! The path is `<pins>/v<layout>/`, where the layout is the format version of the maps. Each map
 //! has a file with the map's name, and each link has a file `link_<program>`.
+//!
+//! A restarted agent reuses identical programs, and replaces each changed program atomically. After
+//! a change of the layout, it attaches the new programs before it removes the old programs. An
+//! agent that leaves the cluster detaches its programs.
+//!
+//! `--ebpf=off` detaches the programs of an earlier run only while no container runs. A new
+//! `--ebpf-capacity` needs new maps: reboot, or stop the agent and its tasks, and delete
+//! `/sys/fs/bpf/mezzo`.
 
 use std::fs::{self, DirBuilder};
 use std::io;

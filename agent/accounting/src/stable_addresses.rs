@@ -4,6 +4,14 @@
 //! are written before the length covers them, and deleted after it has ceased to. So a `connect`
 //! finds a backend of the old or the new list at every step, also if the agent is killed between
 //! two steps.
+//!
+//! The hooks are attached to the agent's cgroup. They serve tasks on every network, but not the
+//! host's own programs. `getpeername` reports the stable address, whereas `ss` and `tcpdump` show
+//! the backend. `bpftool map dump pinned` shows the map `BACKENDS`, which holds 16 times
+//! `--ebpf-capacity` entries.
+//!
+//! `connect` also turns on TCP keepalive after 15 idle seconds (Linux 6.1), unless the socket has
+//! its own `TCP_KEEPIDLE`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddrV4};

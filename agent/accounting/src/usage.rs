@@ -1,4 +1,17 @@
 //! The eBPF counters of a task.
+//!
+//! # Accuracy
+//! - Traffic is counted at the socket, and belongs to the task that created the socket. TCP resets
+//!   and the last ACKs of closed connections are not counted.
+//! - CPU time is approximate, and less exact on a busy virtual machine. Use the cgroup's figure for
+//!   billing.
+//! - If the kernel moves a waiting thread to another CPU, the wait before the move is not counted.
+//! - Buffered writes count only if the task flushes them itself. Stacked block devices, such as LVM
+//!   and dm-crypt, count once for each layer.
+//! - Forks, execs and exits do not include threads.
+//!
+//! The map entries of a task take about 9 KiB of kernel memory, mostly for ports, and 0.5 KiB for
+//! each CPU.
 
 use std::ops::AddAssign;
 

@@ -8,6 +8,15 @@
 //! - `base` finds the writes through `mmap` that restic would miss, and `prefill` does the same for
 //!   the target of a move.
 //! - `mount` measures and syncs a volume.
+//!
+//! restic runs in a task, because as a child of the agent it would read a tenant's storage as root.
+//! The agent assembles the image from one package with a checksum, so that a restore needs no
+//! registry.
+//!
+//! Changing the timestamps of recently written files would also reveal writes through `mmap`, but
+//! the volumes could then not be mounted read-only. A step does not remove all of restic's locks,
+//! because the prune of one cluster could then delete data that another cluster's backup uses. So a
+//! machine that dies during a prune blocks the project's backups for 30 minutes, but no restore.
 
 mod base;
 mod inventory;

@@ -1,4 +1,11 @@
 //! The steps.
+//!
+//! Numeric owners, modes, modification times, links, named pipes, extended attributes and holes
+//! survive. Sockets and SELinux labels do not. A backup mounts the volumes read-only.
+//!
+//! In the pause, restic examines the metadata of each file, and reads each changed file completely.
+//! It uploads pieces of 0.5 to 8 MiB, so small writes all over a file upload most of that file. On
+//! other file systems than ext4, XFS, Btrfs and F2FS, both passes read all files.
 
 use std::env;
 use std::io::{self, Write};

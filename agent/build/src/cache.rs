@@ -12,6 +12,13 @@
 //! | `workspaces/` | The contexts and the temporary files of each build |
 //!
 //! A build holds a shared lock on the directory of each base image and each result that it uses.
+//!
+//! The cache may take the agent's `--build-cache-size`. Beyond that size, the next build removes
+//! the least recently used steps until a quarter is free, and clears the cache if cache mounts
+//! alone are too large. After a reboot, it clears the cache if a power loss has damaged a layer.
+//!
+//! `--no-cache` keeps the cache mounts. If all steps come from the cache, the image has the same
+//! digest as before. No running app and no rollback needs the cache.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -38,7 +45,8 @@ const STORAGE_DIR: &str = "storage";
 const MOUNTS_DIR: &str = "mounts";
 const WORKSPACES_DIR: &str = "workspaces";
 
-/// Maximum number of results and base images. Each build reads the records of all of them.
+/// Maximum number of results and base images in the cache of a role. Each build reads the records
+/// of all of them. Beyond the limit, the next build removes old results.
 const ENTRIES_MAX: usize = 512;
 /// The unit of `st_blocks`.
 const BLOCK_BYTES: u64 = 512;

@@ -2,6 +2,11 @@
 //!
 //! The task is the boundary of the build, and already has its cgroups and its namespaces for users
 //! and processes. All further isolation belongs to a thread, which passes it on to the command.
+//!
+//! A `RUN` cannot read the role's registry logins, but shares the role's cache mounts. Secrets are
+//! held only in memory, so they reach the image or the cache only if a command copies them. The
+//! agent's work directory must allow overlay mounts with extended attributes, as ext4, XFS and
+//! Btrfs do.
 
 use std::fs::{self, File};
 use std::os::unix::fs::MetadataExt;

@@ -11,6 +11,10 @@
 //! | `stage` | the instructions that change the configuration |
 //! | `run`, `copy` | the instructions that change files |
 //! | `error` | the reasons for a refusal |
+//!
+//! `# syntax=` and `# check=` have no effect. Stages run one after another, and `ADD URL` downloads
+//! in each build. The image has no history, and its layers may differ from those of BuildKit. A
+//! `RUN` that signals itself, as with `kill 0`, is not supported.
 
 mod copy;
 mod error;

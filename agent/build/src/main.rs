@@ -14,6 +14,18 @@
 //! - `diagnosis` explains failures.
 //!
 //! The program handles no signal. The next build removes the files of a build that was killed.
+//!
+//! # Alternatives
+//! - The cache of `buildah build` overlooks some changes. A Dockerfile that is rewritten for it
+//!   would be parsed twice, and could express neither `COPY --exclude` nor `RUN --network=none`.
+//! - `buildah run` and `buildah commit` leave other variables, files and links than BuildKit. Their
+//!   processes for one step take longer than BuildKit's whole build.
+//! - An image of Buildah would add a registry to each cluster, so the agent assembles the image
+//!   from packages with checksums.
+//! - On the host's network, a Dockerfile could reach every server that trusts loopback.
+//!
+//! A base image takes space in each role's cache, unpacked and compressed, and again in the agent's
+//! store. Its layers get other digests than in the registry, because Mezzo compresses them anew.
 
 mod base_images;
 mod buildah;

@@ -1,4 +1,9 @@
 //! Translates the agent's settings for registries, and the role's logins, into Buildah's files.
+//!
+//! A name without a host means the agent's `--docker-registry` if that is a URL, and otherwise
+//! Docker Hub. The role's logins apply, but not the agent's `--docker-config`. Of `hosts.toml`,
+//! mirrors, plain HTTP, `ca` and `skip_verify` apply, unless a server's API is not below `/v2`.
+//! `_default` applies only to Docker Hub and `--docker-registry`.
 
 use std::collections::BTreeMap;
 use std::path::Path;

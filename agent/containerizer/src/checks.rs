@@ -17,6 +17,25 @@
 //!   them;
 //! - `command`, `network`, `http`, `tls`: the probes;
 //! - `exhaustion`: ignores failures while a resource that all tasks share is used up.
+//!
+//! A command check ignores the check's `user` and `uris`. Its leftover processes are killed;
+//! without `CONFIG_PROC_CHILDREN` in the kernel, only its process group. A probe that cannot start
+//! within 5 s, because the task has stopped it, fails.
+//!
+//! Unlike in Mesos, a redirect to another host is not followed, and counts as healthy. A TCP check
+//! connects to `::1` if its `protocol` is IPv6.
+//!
+//! # Known risks
+//! - The work of the agent and the launcher for a task's checks and archives is outside the task's
+//!   CPU limit.
+//! - A task can keep its check commands running past their timeout, with SIGSTOP to `mezzo-check`.
+//!   They count towards its limits, and end with it.
+//! - A task that has replaced `mezzo-check` can forge its own checks, and block the command checks
+//!   of its framework and top-level role until the agent restarts.
+//! - Broken tasks keep running while `exhaustion` ignores their failures. The metric
+//!   `slave/checks_unavailable` counts such probes.
+//! - A task can hold all ephemeral ports, and free some just before the agent looks. The agent then
+//!   kills another task for a failed command check, or an executor for not subscribing.
 
 mod command;
 mod context;
@@ -56,7 +75,8 @@ use crate::shared::Shared;
 
 /// Maximum number of check commands that one top-level role of a framework may run at the same
 /// time. Each command needs a process in the task's cgroups and a socket in the agent. Further
-/// commands wait, and the wait does not count towards their timeout.
+/// commands wait, and the wait does not count towards their timeout. A principal may use twice each
+/// limit of a role.
 const COMMANDS_PER_ROLE: usize = 512;
 /// Maximum number of commands being started concurrently. Each start opens a dozen cgroup files.
 const STARTS_AT_ONCE: usize = 8;

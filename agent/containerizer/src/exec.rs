@@ -25,7 +25,8 @@ use crate::sandbox::SandboxId;
 use crate::shared::Shared;
 
 /// Maximum number of commands in the containers of one top-level role of a framework. Each command
-/// takes a socket and its buffers.
+/// takes a socket and its buffers. The commands of `mezzo exec`, `debug`, `cp` and `port-forward`
+/// count. The framework's principal may have twice as many, and a further command gets 503.
 pub(crate) const EXECS_PER_ROLE: usize = 512;
 /// Time that a command waits for a place among those commands.
 const PERMIT_TIMEOUT: Duration = Duration::from_secs(1);

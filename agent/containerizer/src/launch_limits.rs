@@ -11,7 +11,9 @@ use crate::framework_permits::FrameworkPermits;
 pub(crate) use fetch_slots::FetchSlots;
 
 /// Maximum number of launches that create directories and cgroups at the same time. More would not
-/// be faster, because the kernel does most of that work under one lock.
+/// be faster, because the kernel does most of that work under one lock. Launches with volumes have
+/// this limit per role of a framework instead, and twice the limit per principal. Further tasks
+/// wait in `TASK_STAGING`, and roles take turns.
 const LAUNCHES_AT_ONCE: usize = 8;
 
 /// Limits on concurrent launches.

@@ -3,6 +3,11 @@
 //! The kernel kills the process with the highest sum of size and score. The score of the launch
 //! thus finds one large process, but not a container with many small processes or a full tmpfs. The
 //! guard compares whole containers. It only changes scores, and never kills.
+//!
+//! The order is: revocable containers, the container that is farthest above its request, the other
+//! containers, and the daemons. All memory counts except caches. A limit on `--cgroups-root`, or on
+//! a cgroup above it, counts like the size of the machine. If memory runs out between two
+//! measurements, the scores of the launch decide.
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -1,4 +1,14 @@
 //! Gives containers their own network namespaces, with `mezzo-agent-network`.
+//!
+//! # Peers of a gang
+//! The tasks of a gang look each other up as soon as their commands start, and many programs give
+//! up after one failed lookup. So the agent delays the command until the list behind `peers_name`
+//! has the task's own address, no listed task lacks an address, and the filters have all these
+//! addresses. It then drops its cached answers for the names beside that list, which may lead to
+//! the previous attempt.
+//!
+//! A task that has succeeded counts as present, so a fast peer blocks no slower peer. All listed
+//! tasks must have the same role. Only the scheduler's launch timeout ends the wait.
 
 use std::collections::HashSet;
 use std::fs::File;

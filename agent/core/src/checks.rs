@@ -46,7 +46,7 @@ use self::status::status_of;
 
 /// Number of a task's unacknowledged status updates at which the agent stops reporting check
 /// results. Without the limit, a task whose health keeps changing would fill memory and disk while
-/// its framework is disconnected.
+/// its framework is disconnected. A resize of such a task fails.
 pub(crate) const PENDING_UPDATES_MAX: usize = 16;
 
 /// The checks of a running task.

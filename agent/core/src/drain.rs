@@ -7,6 +7,9 @@
 //! A drain ends when the master cancels it, or when the agent re-registers and the master does not
 //! resend the drain request. The drain is checkpointed, so it continues if the agent restarts while
 //! no master leads.
+//!
+//! The countdown of the maximum grace period starts again if the agent restarts or reconnects.
+//! Unlike in Mesos, a task without a `kill_policy` gets its 3 s even if that maximum is longer.
 
 mod state;
 

@@ -16,7 +16,7 @@ use crate::identity::Startup;
 use crate::output::Output;
 
 /// Maximum number of completed tasks. By default, the master keeps the same number for each
-/// framework.
+/// framework. The agent stores them for a new leader, and drops the oldest tasks first.
 pub(crate) const HISTORY_TASKS_MAX: usize = 1000;
 /// Maximum memory of the decoded records. They must fit into a message of 64 MiB, next to 48 MiB of
 /// other tasks.

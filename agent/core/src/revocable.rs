@@ -8,6 +8,11 @@
 //! | `report` | when to tell the master about the pool |
 //! | `qos` | detection of borrowers that delay regular containers |
 //! | `eviction` | ending an evicted container, also on the master's request |
+//!
+//! The *pool* is the agent's total minus the requests of regular containers. A regular launch that
+//! needs lent resources waits until the newest borrowers have been evicted. `--lend unused` counts
+//! the peak CPU use of the last minute instead of the request, once a container is a minute old. It
+//! needs the eBPF feature `scheduler`, without which the agent does not start.
 
 mod eviction;
 mod ledger;

@@ -20,6 +20,7 @@ use crate::file_system::XFS_SUPER_MAGIC;
 const DELETED: &[u8] = b" (deleted)";
 const OVERLAYFS_SUPER_MAGIC: FsWord = 0x794c_7630;
 /// Maximum number of files that one search reports, and remembers in order to report them once.
+/// Further deleted open files do not count.
 const FILES_MAX: usize = 1 << 20;
 
 /// A file without links.

@@ -17,8 +17,8 @@ use crate::file_system::XFS_SUPER_MAGIC;
 /// Number of ancestors that stay open. Deeper ancestors are closed, and reopened through `..`, so
 /// that a tree of any depth needs few descriptors.
 const OPEN_ANCESTORS_MAX: usize = 16;
-/// Maximum number of inodes that a walk remembers in order to count them once. They take about
-/// 35 MB.
+/// Maximum number of inodes that a walk remembers in order to count them once. They take about 35
+/// MB. Further files count once per link.
 const REMEMBERED_MAX: usize = 1 << 20;
 /// Size from which a file with one link is remembered. A walk meets such a file twice if the file
 /// is moved meanwhile.

@@ -17,7 +17,8 @@ use crate::query::{Selection, name_of, zone_of};
 const TTL_S: u32 = 1;
 /// Largest UDP response that is not fragmented on common networks (DNS Flag Day 2020).
 const UDP_BYTES_MAX: u16 = 1232;
-/// Maximum number of answers. Together with their targets' addresses they fit into a TCP message.
+/// Maximum number of records in an answer; further records are omitted. Together with their
+/// targets' addresses they fit into a TCP message.
 const ANSWERS_MAX: usize = 384;
 
 /// Returns a response without records.

@@ -19,7 +19,8 @@ const STALE_AFTER: Duration = Duration::from_millis(250);
 /// Maximum number of concurrent lookups. They share the agent's connection to the master with its
 /// status updates.
 const LOOKUPS_MAX: usize = 16;
-/// Maximum memory of the answers; enough for 10,000 names with three instances each.
+/// Maximum memory of the answers; enough for 10,000 names with three instances each. Beyond it, the
+/// least recently used names are forgotten.
 const ANSWER_BYTES_MAX: u64 = 32 << 20;
 /// Estimated memory of an answer without its instances.
 const ANSWER_OVERHEAD_BYTES: usize = 512;

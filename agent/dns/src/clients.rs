@@ -1,4 +1,7 @@
 //! Limits that keep one task from using up the server, or from flooding the master through it.
+//!
+//! A client is a task with its own network, or all processes on the host's network together. Once a
+//! pool is full, only a client below an equal share gets more. Other queries are dropped.
 
 use std::net::IpAddr;
 use std::num::NonZeroU64;
@@ -14,6 +17,7 @@ use parking_lot::{Mutex, MutexGuard};
 const OPEN_MAX: usize = 1024;
 pub(crate) const OPEN_PER_CLIENT_MAX: usize = 256;
 /// Rate at which one client may cause lookups at the master. Answers from the cache do not count.
+/// Beyond the rate, the client gets the previous answer, or `SERVFAIL`.
 const LOOKUP_RATE: Rate = Rate { per_second: NonZeroU64::new(200).unwrap(), burst: 2000 };
 /// Maximum number of clients whose rates are remembered; more than an agent has tasks.
 const CLIENTS_MAX: u64 = 16_384;

@@ -2,6 +2,9 @@
 //!
 //! `resolv.conf` cannot name a port, so each agent of a machine takes port 53 of another loopback
 //! address.
+//!
+//! If another server has port 53 of all addresses, the agent logs a warning, and tasks on the
+//! host's network use the host's resolvers. Such a server cannot start while the agent runs.
 
 use std::io;
 use std::net::{self, IpAddr, Ipv4Addr};

@@ -88,7 +88,8 @@ pub struct Limits {
 /// Minimum download speed in bytes per second. Without it, a trickling server could occupy the
 /// fetcher forever.
 const MINIMUM_SPEED: u64 = 1024;
-/// Default of [`Limits::shared_bytes`].
+/// Default of [`Limits::shared_bytes`]: the total size of a task's shared files, with at least 4
+/// KiB for each entry. Beyond it, the task fails.
 const SHARED_BYTES_MAX: u64 = 4 << 30;
 
 impl Default for Limits {

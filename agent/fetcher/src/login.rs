@@ -19,7 +19,7 @@ use crate::{Context, FetchError, FetchFault, Fetcher, Limits, archive_kind, outp
 /// Path in the sandbox at which Mesos' Docker containerizer looks for logins.
 const DOCKER_CONFIG: &str = ".docker/config.json";
 /// Maximum size of an archive with a login, both packed and unpacked. `docker login` writes a few
-/// kilobytes.
+/// kilobytes. The login of a larger archive is not used.
 const LOGIN_BYTES_MAX: u64 = 1 << 20;
 
 impl Fetcher {

@@ -1,5 +1,9 @@
 //! Fetches `shared_uris` into a directory of the cache. The files belong to the agent's user, and
 //! only the agent writes them.
+//!
+//! Tasks with the same list, principal, role and user share the directory, and mount it read-only
+//! at `shared-files`. The sources are never checked for changes, so each URI should have a
+//! checksum. The files do not count towards a task's disk limit, and expire like cached files.
 
 use std::fs::{self, File, Metadata, Permissions};
 use std::io;

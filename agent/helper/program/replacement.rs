@@ -1,4 +1,8 @@
 //! Writes a file under another name first, so that a failed upload leaves the old file intact.
+//!
+//! The other name is `NAME.mezzo-partial`, so an upload needs space for both versions. A replaced
+//! file loses its ACLs and extended attributes, and a process that has it open keeps the old
+//! content.
 
 use std::fs::{self, File, Metadata};
 use std::io::ErrorKind::{

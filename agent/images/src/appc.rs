@@ -3,6 +3,10 @@
 //! An ACI is a single tar archive with a file `manifest` and a directory `rootfs`, and is stored as
 //! one layer. Its digest is not known in advance. So this module reads the archive once to identify
 //! it, and the pull's pipeline reads it again to unpack it.
+//!
+//! The agent reads `PREFIX/NAME-VERSION-OS-ARCH.aci`. The default prefix is `https://`, where Mesos
+//! has `http://`. Only HTTPS, or an `id` with the hash of the uncompressed archive, proves the
+//! content. A failed download is not retried.
 
 mod discovery;
 mod manifest;

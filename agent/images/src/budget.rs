@@ -12,7 +12,8 @@ use crate::image::{Image, ImageKey};
 use crate::pull::PullError;
 use crate::sync::WeakMap;
 
-/// Maximum memory of all images that one tenant uses. A typical image takes a few KiB.
+/// Maximum memory of all images that one tenant uses. A typical image takes a few KiB. Beyond the
+/// limit, the task fails.
 const OWNER_BYTES_MAX: usize = 32 << 20;
 /// Maximum memory of the images that one top-level role of a tenant uses. The rest is left for the
 /// other roles.

@@ -2,6 +2,15 @@
 //!
 //! `flight` lets equal requests share one [`Pull`]. `source` reads the manifest, and `pipeline`
 //! downloads and unpacks the layers.
+//!
+//! A pull has no time limit, and stops when all its tasks are killed. A request is repeated after a
+//! minute without data. The digest of a multi-platform image is that of its index. If
+//! `--docker-registry` is a directory, `NAME:TAG` is its file `NAME:TAG.tar`. Every framework can
+//! use the files in `--image-local-dirs`, whatever their owner and mode.
+//!
+//! If the registry is down, is silent for 3 s or has deleted a private image, a task that names a
+//! digest still starts from a copy that its principal and role have used before. If the registry
+//! denies the login, the task fails.
 
 mod error;
 mod flight;

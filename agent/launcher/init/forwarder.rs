@@ -4,6 +4,13 @@
 //! In an image only the command gets a signal, as in Docker, so that a server can stop its workers
 //! in order. Without an image the command's process group gets the signal, because tasks that were
 //! written for Mesos expect that.
+//!
+//! The stop signal is the Docker parameter `stop-signal`, or else the image's `STOPSIGNAL`, or else
+//! SIGTERM. A waiting shell ignores SIGINT, SIGQUIT and SIGWINCH, so its whole process group gets
+//! these signals unless the shell traps them. With `pid=host`, the group gets every stop signal.
+//!
+//! With `init=false`, the command must reap orphans, and ignores a stop signal for which it has no
+//! handler. When it ends, all other processes get SIGKILL.
 
 use crate::options::Options;
 use crate::protocol::KILL_REQUEST;

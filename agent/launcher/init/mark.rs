@@ -4,7 +4,8 @@
 /// Name of the file in the sandbox. It is an array of [`Mark`]s, oldest first.
 pub const TIMES_FILE: &core::ffi::CStr = c".log-times";
 
-/// Maximum number of marks in the file: 4 MiB.
+/// Maximum number of marks in the file: 4 MiB. At the limit, the times of older output become
+/// coarser.
 pub const MARKS_MAX: usize = (4 << 20) / size_of::<Mark>();
 
 /// The time of the output up to the next mark. Within that output, stdout precedes stderr. Stored

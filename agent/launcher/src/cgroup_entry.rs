@@ -2,7 +2,13 @@
 //!
 //! A write to `cgroup.procs` waits for an RCU grace period, which takes over 10 ms on Linux 6.1. So
 //! a process is created in its v2 cgroup, and writes only to the files of cgroup v1.
-//! `docs/decisions/0006-forking-containers.md` has the alternatives.
+//! `docs/develop/decisions.md` has the alternatives.
+//!
+//! The launcher itself never forks into a container's cgroup, because a throttled or frozen child
+//! would hold its lock and sockets. So a command check needs one more fork, and a container without
+//! a zygote, such as a privileged container, still writes to `cgroup.procs`. All containers do so
+//! if the launcher's test of `CLONE_INTO_CGROUP` fails: under a seccomp filter that denies
+//! `clone3`, or on some kernels after `cgroup.kill` was used on the launcher's cgroup.
 
 use std::fs::{self, File};
 use std::io;

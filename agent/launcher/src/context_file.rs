@@ -3,6 +3,9 @@
 //!
 //! The context is not part of the exit file, because a process of the container maps that file for
 //! writing.
+//!
+//! The file lies in `slaves/.contexts/` of the work directory. If it is missing, the agent skips
+//! the check and logs a warning, and the task's health stays unchanged.
 
 use std::fs::{self, DirBuilder, OpenOptions};
 use std::io::{self, Write};

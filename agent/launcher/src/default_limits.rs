@@ -3,6 +3,10 @@
 //! The soft limits are fixed, so that a task behaves the same under systemd and in a shell. The
 //! hard limits are the operator's policy. They stay, and cap the soft limits. The limit of core
 //! dumps stays too, because operators raise it to debug tasks.
+//!
+//! A change of the hard limits needs a reboot, because the launcher outlives the agent. A task
+//! starts with the umask 022, no ignored or blocked signal, and the agent's nice value and CPU
+//! affinity.
 
 use nix::errno::Errno;
 use nix::sys::resource::{RLIM_INFINITY, Resource, getrlimit, rlim_t, setrlimit};

@@ -4,6 +4,13 @@
 //! line feed holds no record yet. The file is created full of blanks, so that the status can be
 //! written even if the disk fills up later. `mezzo-init` maps the file, so it must not shrink. Two
 //! counters of dropped output follow the text.
+//!
+//! Root inside a container can write to this file. So it can falsify its own exit status, but not
+//! that of other containers.
+//!
+//! Each container has one such file in the runtime directory, where it takes one page of a tmpfs.
+//! The 16,000 containers of a full agent need 64 MiB and as many inodes, or 1 GiB on a kernel with
+//! pages of 64 KiB. If the directory is full, all launches fail, and running tasks continue.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};

@@ -5,6 +5,16 @@
 //! request names the features that it cannot do without, and a launcher refuses a request with a
 //! feature that it does not support. A new field needs a new feature here if ignoring the field
 //! would be wrong.
+//!
+//! # Add an attribute of the process
+//! `git grep no_new_privileges agent` shows all places that handle an existing attribute.
+//!
+//! 1. Add a field with a new number to `ProcessSpec` in `agent/container/src/process.rs`, and apply
+//!    it in `child.rs`.
+//! 2. Add a feature to `NAMES`. Set its bit in `LauncherClient::launch_then` when the field is set.
+//! 3. Add the attribute to `CommandContext` in `context.rs`, or a framework could bypass it by
+//!    running its code as a health check. The agent writes that struct to a file, so the attribute
+//!    must not be a secret.
 
 use std::fmt;
 

@@ -8,6 +8,15 @@
 //! The launcher validates each launch request and forwards it in encoded form, after one byte with
 //! the number of its cgroups. The zygote forks first and the child decodes the request, which
 //! avoids copy-on-write page faults. The zygote replies with a pid or a negative errno.
+//!
+//! The child does not share the zygote's memory (`CLONE_VM`), for three reasons:
+//!
+//! - The child allocates, and can be killed at any moment. It would leave the heap locked or
+//!   corrupt for the next tenant's launch.
+//! - The zygote would wait until the exec. Before that, the child opens paths on users' file
+//!   systems, waits for isolators, and can be throttled with its pod.
+//! - The flag that forbids ptrace belongs to the memory, and a change of user resets it. A process
+//!   of the task's user could then write to the memory of a root process.
 
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};

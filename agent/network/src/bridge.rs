@@ -1,5 +1,20 @@
-//! The built-in networks. Each container has a veth pair, and the host routes between the pairs
-//! (`docs/internals/networks.md`). All functions block.
+//! The built-in networks. Each container has a veth pair, and the host routes between the pairs.
+//! All functions block.
+//!
+//! ```text
+//! task: eth0 10.208.0.2 ── mezzo0-2 ─┐
+//!                                    ├─ routing and NAT of the host ── other machines
+//! task: eth0 10.208.0.3 ── mezzo0-3 ─┘   (mezzo0: 10.208.0.1/20)
+//! ```
+//!
+//! Containers share no Ethernet segment, so they receive no broadcasts or multicasts from each
+//! other. They can connect to each other, and to each service of the host that listens on more than
+//! loopback. All filters and limits are on the host, so they also hold for a container with
+//! `CAP_NET_ADMIN` and `CAP_NET_RAW`.
+//!
+//! Without the cluster network, the agent adds nothing to the host until its first bridged
+//! container. To see the result, run `ip -brief link`, `nft list table inet mezzo0` and `tc -s
+//! qdisc show`.
 //!
 //! - `kind`, `cluster`: the two networks, and the additions of the cluster network.
 //! - `subnets`, `pool`: addresses, without I/O.
@@ -11,6 +26,17 @@
 //! - `probe`, `firewalls`: detection of firewalls that drop packets, and the remedies.
 //! - `monitor`, `upkeep`, `health`: the reaction to changes by other programs.
 //! - `trial`: a temporary network that sends the probe.
+//!
+//! # Alternatives
+//! - A Linux bridge has at most 1023 ports, and its NAT changes once a program loads
+//!   `br_netfilter`.
+//! - `route_localnet` would make `127.0.0.1:HOSTPORT` work, but turns off the kernel's protection
+//!   of loopback services (CVE-2020-8558). An eBPF hook on `connect` would run in all network
+//!   namespaces. Two nftables rules have the same effect in one namespace.
+//! - libnftnl could load the rules without `nft`, but is under the GPL, and text is easier to
+//!   review. `nft` runs only at the setup and after a firewall's reload; a launch uses netlink.
+//! - A DNS socket in each namespace would avoid the host's firewall, but would take port 53 from
+//!   the task, and need a mount and two sockets for each task.
 
 mod cluster;
 mod conntrack;

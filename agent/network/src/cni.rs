@@ -1,6 +1,13 @@
 //! Networks of CNI plugins, following the [specification](https://www.cni.dev/docs/spec/) up to
 //! version 1.0.
 //!
+//! DEL follows every ADD, even a failed ADD. A failed CHECK after a restart is only logged. Port
+//! mappings need a plugin with the capability `portMappings`, and limits need `bandwidth`.
+//!
+//! If the result names no DNS server, the agent listens on 127.0.0.11:53 inside the namespace, so a
+//! container that needs port 53 must publish that port. Isolation is up to the plugins: `bridge`,
+//! for example, lets a container with `CAP_NET_RAW` forge addresses.
+//!
 //! - `definition`: the operator's configuration files, and the input for the plugins.
 //! - `process`: one run of a plugin.
 //! - `result`: the output of ADD.

@@ -3,6 +3,8 @@
 //! A mapping diverts packets before they reach a socket, so it would silently take over the port of
 //! a service on the host. A bound socket detects that conflict, and also keeps later services and
 //! other agents away from the port.
+//!
+//! An agent that is down holds no port, so the agents of one machine need separate port ranges.
 
 use std::collections::BTreeSet;
 use std::io;

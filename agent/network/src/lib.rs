@@ -1,5 +1,5 @@
 //! Network namespaces for containers: the built-in bridge and cluster networks, and networks of CNI
-//! plugins. This crate knows nothing about tasks. `docs/internals/networks.md` explains the design.
+//! plugins. This crate knows nothing about tasks.
 //!
 //! [`Networks::attach`] turns a [`Request`] into a namespace that a process can enter, and
 //! [`Networks::detach`] removes it. The kernel carries all traffic, so it continues while the agent

@@ -17,6 +17,10 @@
 //! | `route` | the connection to the master that leads |
 //! | `driver` | one connection and the agents on it |
 //! | `fleet` | starting and stopping all agents |
+//!
+//! The agents have no sandboxes, output, usage statistics or API, and tasks with a custom executor
+//! fail. A task starts at once, and ends at once when it is killed. After a restart of the process,
+//! the agents register with new ids.
 
 mod behaviour;
 mod driver;

@@ -18,6 +18,7 @@ const PAUSES: Pauses = Pauses { first: Duration::from_millis(5), longest: Durati
 /// If an agent was registered for at least this long before it lost its connection, it reconnects
 /// without backoff.
 pub(crate) const STABLE_LINK_DURATION: Duration = Duration::from_millis(500);
+/// Maximum size of a message from the master.
 const MESSAGE_BYTES_MAX: usize = 64 * 1024 * 1024;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const KEEPALIVE: Duration = Duration::from_secs(10);

@@ -1,5 +1,5 @@
 //! The API for nested and standalone containers, and for sessions in tasks
-//! (`docs/reference/containers-api.md`).
+//! (`docs/reference/api.md`).
 //!
 //! - `calls`, `listing`: Mesos' calls that have a single response;
 //! - `executor_access`: the calls that an executor makes with its token;

@@ -1,4 +1,11 @@
 //! Serves the blobs of built images to other agents, with the two GET requests of a registry.
+//!
+//! The repository in a path is the SHA-256 hash of the role. Agents that require authentication
+//! need certificates to share images. An agent without ACLs serves every caller that it admits.
+//!
+//! A launch uses the role's unpacked layers, then the agent's own copy, and then the holders in
+//! random order. Damage to an unused blob goes unnoticed until the blob is read, unless its size
+//! changes.
 
 use axum::body::Body;
 use axum::response::{IntoResponse, Response};

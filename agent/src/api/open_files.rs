@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 /// Divisors for the agent's file descriptor limit. All API callers together may use an eighth of
 /// the descriptors, and a single principal may use a sixteenth.
 const TOTAL_DIVISOR: u64 = 8;
+/// The divisor for one principal. A request beyond either limit gets 429.
 const PRINCIPAL_DIVISOR: u64 = 16;
 
 /// Counts files by the principal that reads them. Cheap to clone.

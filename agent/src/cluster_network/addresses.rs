@@ -2,6 +2,25 @@
 //!
 //! An address enters the map before its names enter the table, and leaves it after them. So it
 //! works whenever it resolves.
+//!
+//! Each port uses the first of these groups that is not empty: the confirmed backends whose
+//! machines pass the agent's probes, the unconfirmed backends whose machines pass, and all
+//! backends. A backend on a host port needs no tunnel, so it fails only if its machine is wholly
+//! silent.
+//!
+//! While the agent or all masters are down, the pinned maps keep the last backends, so a backend
+//! that ends meanwhile still gets its share of new connections. An agent that restarts without a
+//! master reads the names from `stable-names`, and the backends that it was avoiding return only
+//! with the master.
+//!
+//! If the map is full, lists stop growing, and new names resolve to their instances. Without the
+//! eBPF feature `addresses`, all names do, and literal VIPs and 127.0.0.11 do not work. The hooks
+//! of an earlier run then keep outdated backends, so restart the tasks after `--ebpf=off`.
+//!
+//! A new TCP connection goes to a random ready instance, and to a silent machine only as the last
+//! resort. The connections of an ended instance get a reset at their next packet. A UDP socket
+//! stays with one instance for each port of the server, and only replies from that port come from
+//! the stable address.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddrV4};

@@ -12,7 +12,8 @@ use tokio::{task, time};
 use super::addresses::Addresses;
 
 /// Time for which the kernel collects the used addresses. An event for each connection would let
-/// tasks keep the agent busy.
+/// tasks keep the agent busy. The kernel notes up to 1024 addresses in this time, and a further
+/// address with a later connection.
 const USAGE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs until it is dropped. An agent without root has no `network`, and sends no probes.

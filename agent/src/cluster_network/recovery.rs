@@ -4,6 +4,16 @@
 //! For a machine that has not reported its tasks yet, the agent therefore believes only its own
 //! entries. Afterwards, a kept backend stays while its address or its host port belongs to the
 //! same role.
+//!
+//! - The subnet of an agent that is newer than the backup stays until that agent is removed.
+//! - A backend that the masters do not list gives way to the listed backends after 10 minutes.
+//! - An alias, a name within a segment or a VIP stays until a definition has that name, or its
+//!   tasks have ended.
+//! - The policy `own-role` stays until an operator sets it again. A return to `all-roles` needs
+//!   that step first.
+//!
+//! A machine that joins or reboots after the restore knows only the names and the policy of the
+//! masters.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::{swap, take};

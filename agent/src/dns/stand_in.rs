@@ -1,4 +1,12 @@
 //! [`DnsStandIn`]: answers the DNS queries of tasks while their agent is stopped.
+//!
+//! The process `mezzo-dns` answers the names of stable addresses, cached names and outside names.
+//! Other lookups fail, and all reverse lookups go to the resolvers.
+//!
+//! There is no such process after a crash, without stable addresses, or without the eBPF feature
+//! `addresses`. Queries then wait for the agent. After 5 s, glibc asks the host's resolver, which
+//! denies that the cluster's names exist. After 15 s without a server, port 53 is freed, and glibc
+//! turns to that resolver without a delay.
 
 use std::net::SocketAddr;
 use std::path::Path;

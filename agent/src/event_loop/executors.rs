@@ -36,7 +36,7 @@ pub(crate) const CALLS_MAX: usize = 1024;
 /// outside the queue, so the calls of other frameworks can overtake them.
 const FRAMEWORK_SLOTS: usize = 64;
 /// Maximum memory of the queued calls of all frameworks together. A single framework may use half
-/// of this limit, which is enough for the largest allowed call.
+/// of this limit, which is enough for the largest allowed call. A further call gets 503.
 ///
 /// The limit is soft: a framework or principal that uses less than an equal share still gets memory
 /// (see `FrameworkBudget`).
@@ -46,7 +46,7 @@ const CALL_BYTES_MAX: usize = 2 * MAX_DECODED_BYTES;
 const EFFECT_BYTES: usize = 128 << 10;
 /// Memory limit for the executor calls that the event loop has received but not answered, including
 /// the records and events that they cause. While the disk is full or slow, those records and events
-/// stay in memory, even if the executors disconnect.
+/// stay in memory, even if the executors disconnect. At the limit, further calls wait.
 const UNANSWERED_BYTES_MAX: usize = 64 << 20;
 
 type ExecutorCallResult = Result<ExecutorAnswer, ExecutorRefusal>;

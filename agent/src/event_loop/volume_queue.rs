@@ -4,6 +4,10 @@
 //! A removal renames a directory, and any task can make all renames between directories wait for
 //! hours. The event loop must keep running meanwhile, because only the event loop can kill that
 //! task.
+//!
+//! After the timeout, a DESTROY is reported as finished, although its directory still exists. The
+//! role cannot create volumes on this agent until the directory is gone. If the agent is killed
+//! before that, the directory must be removed by hand.
 
 use std::collections::BTreeSet;
 use std::future::pending;

@@ -3,6 +3,11 @@
 //! A task could bind a master's port while the master restarts. There are two defenses. If eBPF is
 //! available, the kernel denies the ports of local masters to all tasks. Without certificates, the
 //! agent also talks to a local master only if a trusted user owns its socket.
+//!
+//! A port stays denied until the agent restarts without tasks. eBPF cannot stop a task from getting
+//! an ephemeral port through `listen` without `bind`, so the daemons' ports belong outside of
+//! `net.ipv4.ip_local_port_range`. An agent does not know the ports of other agents on its machine;
+//! only `--ports-policy=enforce` protects those.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;

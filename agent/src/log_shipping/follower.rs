@@ -34,6 +34,8 @@ pub(super) const TURNS_PER_ROLE: usize = 2;
 /// The same limit for all roles of a principal.
 const TURNS_PER_PRINCIPAL: usize = 16;
 /// Number of files of ended containers that may wait for the sink. Each takes a few KiB of memory.
+/// At the limit, only a top-level role below an equal share gets more. The unsent output of other
+/// tasks is skipped and counted.
 const ENDED_STREAMS_MAX: usize = 20_000;
 /// Minimum time between two measurements of a file, in which a busy task's writes add up to one
 /// chunk.

@@ -1,4 +1,9 @@
 //! Turns output into syslog messages (RFC 5424), each preceded by its length (RFC 6587).
+//!
+//! The time is that at which the task wrote the line, or else that at which the agent read it.
+//! `position` is the number of bytes of the stream before the line, and `partial="true"` marks a
+//! line that continues in the next message. Unlike a task id, the `container` is never reused. A
+//! custom executor has one output for all its tasks, with the executor's name and id.
 
 use jiff::Timestamp;
 use mezzo_proto::storage::v1::LogStreamRecord;

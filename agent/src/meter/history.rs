@@ -16,6 +16,7 @@ use super::{Features, Meter, MeterTarget, Reading};
 const ROUND_INTERVAL: Duration = Duration::from_secs(10);
 /// Number of rounds that are kept: 15 minutes. Longer histories belong in Prometheus.
 const ROUNDS_MAX: u64 = 90;
+/// Maximum number of containers that one round samples. More containers take turns.
 const CONTAINERS_PER_ROUND_MAX: usize = 64;
 
 #[derive(Debug, Default)]

@@ -1,4 +1,8 @@
 //! Prometheus metric families for eBPF counters, per task and summed over all tasks.
+//!
+//! After a restart of the agent, the sums lack the tasks that ended before the restart, which
+//! Prometheus treats as a counter reset. Under `--ports-policy=protect`, the counters of denials
+//! include harmless binds that only `enforce` would block, so alert on them only with `enforce`.
 
 use std::collections::BTreeSet;
 

@@ -7,7 +7,8 @@ use mezzo_proto::v1::ContainerPolicy;
 
 use crate::flags::Flags;
 
-/// Maximum number of announced devices, because each offer names them.
+/// Maximum number of announced devices, because each offer names them. With more paths in
+/// `--allowed-devices`, schedulers assume that the agent allows every device.
 const ANNOUNCED_DEVICES_MAX: usize = 64;
 
 pub(super) fn of(flags: &Flags) -> Result<ContainerPolicy, AllowedDevicesError> {

@@ -1,4 +1,9 @@
 //! Decides which ports belong to the task that holds them, and reports any gap in that protection.
+//!
+//! Offered ports that overlap `net.ipv4.ip_local_port_range` are added to
+//! `net.ipv4.ip_local_reserved_ports` until the next boot, unless less than half of the range would
+//! remain. An agent with a gap keeps getting tasks. `mezzo dev` offers everyday ports and has one
+//! tenant, so it neither protects its ports nor warns.
 
 use mezzo_agent_accounting::{Feature, PortPolicy, Status};
 use mezzo_agent_containerizer::Containerizer;

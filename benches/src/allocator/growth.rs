@@ -1,4 +1,4 @@
-//! Draws `docs/internals/allocator-growth.svg`, which plots two times against cluster size: an
+//! Draws `benches/plots/allocator-growth.svg`, which plots two times against cluster size: an
 //! allocation cycle that offers all agents, and the allocator's reaction to the end of one task.
 
 use std::time::Instant;

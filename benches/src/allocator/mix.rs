@@ -1,5 +1,5 @@
 //! Simulates four frameworks with different workloads on one cluster:
-//! `docs/internals/allocator-mix.svg`.
+//! `benches/plots/allocator-mix.svg`.
 //!
 //! The workloads follow the Mesos paper (Hindman et al., NSDI 2011, §6.1): many small Hadoop jobs,
 //! a few large Hadoop jobs, Spark bursts and fixed-size MPI jobs, on 96 four-core machines. Each

@@ -1,6 +1,10 @@
 //! Measures the cost of all security features on launches. Compares two clusters with one real
 //! agent each: an open cluster, and a cluster with certificates, ACLs, confinement and seccomp
 //! filters.
+//!
+//! The overhead comes from `confinement`, which needs about ten more mounts and seven more
+//! directories per container. Seccomp and the reduced capabilities cost almost nothing, because
+//! containers inherit them from the zygote. TLS and ACLs have no measurable effect on launches.
 
 use anyhow::{Context, Result};
 use mezzo_sdk::Identity;

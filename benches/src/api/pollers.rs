@@ -1,4 +1,8 @@
 //! Measures how much clients that poll GET_STATE slow down launches.
+//!
+//! Twenty clients poll once a second, or without a pause in `pollers-eager`. Building the responses
+//! takes only 5 % of the master's time. The rest of the slowdown comes from the kernel, which
+//! copies the responses, and from the clients, which share the master's processors.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

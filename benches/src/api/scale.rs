@@ -1,5 +1,19 @@
 //! The workload of the Mesos paper (NSDI 2011, §6.5): tens of thousands of agents with up to two
 //! tasks each, tasks of about 30 s, and 200 frameworks.
+//!
+//! Keeping 50,000 agents full takes 3,333 launches per second. The rows `…-calm` use 1,000.
+//!
+//! - `scale-delay`: the 99th percentile from ACCEPT until the framework has `TASK_RUNNING`.
+//! - `scale-sustained`: the highest rate at which that delay stays below 50 ms, in steps of 400.
+//! - `scale-cpu`: all CPU time of the master, including pings and heartbeats, per started task.
+//! - `scale-life`: the 99th percentile from ACCEPT to `TASK_FINISHED`, minus the task's run time.
+//! - `scale-newcomer`: the median of that time for five new frameworks, with their connections.
+//! - `scale-memory-agent`: the master's memory per idle agent. The note has that of the simulator.
+//!
+//! The master's profile is flat: the kernel's TCP takes about 22 %, core and allocator 16 %, HTTP/2
+//! 15 %, tokio 10 %, and the replicated log 8 %. Moving messages costs more than deciding, because
+//! the master forwards each status update and its acknowledgement. The agents also get 3,333 pings
+//! and up to 5,000 heartbeats per second, so fewer messages per task gain little.
 
 pub mod comparison;
 

@@ -1,4 +1,7 @@
 //! Measures GET_STATE on a large cluster.
+//!
+//! The cluster has 20,000 agents with 20 tasks each. The baseline sends as many bytes over
+//! loopback. The rows `legacy-…` read `/state` and the other endpoints that predate Mesos' v1 API.
 
 use std::time::Duration;
 

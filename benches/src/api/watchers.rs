@@ -1,4 +1,7 @@
 //! Measures the lag of subscribers to the operator event stream.
+//!
+//! Only every 50th subscriber decodes and times the events, so that the benchmark is not the
+//! bottleneck. Directly after `api/state`, the lag is several times higher, for unknown reasons.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

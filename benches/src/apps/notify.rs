@@ -1,5 +1,7 @@
 //! Measures the time from a job's failure to its message. Each failure reaches one webhook through
 //! Mezzo, and another webhook through Prometheus and Alertmanager.
+//!
+//! Prometheus has the packaged rules, and Alertmanager has no group wait. The goal is 5 s.
 
 use std::fs;
 use std::net::Ipv4Addr;

@@ -1,5 +1,8 @@
 //! Measures how the cost of a change, the scheduler's memory and its idle work depend on the number
 //! of apps, and how a replacement depends on the number of agents.
+//!
+//! It compares 10,000 apps with 10 apps, 2,000 sleeping apps with 10 sleeping apps, and 5,000
+//! agents with 3 agents. The cost of sleeping apps is the CPU time of scheduler and router.
 
 use std::time::Duration;
 

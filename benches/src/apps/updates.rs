@@ -2,6 +2,11 @@
 //!
 //! Neither system is asked for the times. Each instance connects to the benchmark when it starts,
 //! and kills itself when the benchmark closes that connection.
+//!
+//! Restart delays and minimum healthy times are zero in both systems. Nomad restarts a killed task
+//! on its node, without its scheduler, and keeps its state in memory. Mezzo stores and launches a
+//! new task, for which the master syncs its log twice: for the scheduler's record, and for the
+//! placement.
 
 use std::net::{TcpListener, TcpStream};
 use std::time::{Duration, Instant};

@@ -1,4 +1,7 @@
 //! Measures writes into a project's volume while the agent limits it and the scheduler grows it.
+//!
+//! A container writes and syncs 512 MiB. The baseline is a process of the host in a plain
+//! directory, and the goal is 0.98 of its speed.
 
 use std::process::{Command, Output};
 

@@ -1,4 +1,7 @@
 //! Measures the first request to a sleeping app.
+//!
+//! The app is a BusyBox server in a cached image. The goal is a quarter of the time from `podman
+//! run -p` to the first answer.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};

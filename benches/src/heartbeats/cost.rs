@@ -2,6 +2,10 @@
 //!
 //! The clusters run one after the other. Side by side, the heartbeats of one cluster would also
 //! slow the other cluster.
+//!
+//! The launches use the cluster of `api/scale`. On a shared machine, their rounds differ by more
+//! than the goal's margin of 5 %. The CPU time is that of an idle master with 5,000 agents, each on
+//! its own connection. Larger clusters get no more heartbeats per second.
 
 use std::time::Duration;
 

@@ -4,6 +4,19 @@
 //! The CPU time of a task varies by more than 10 % from one minute to the next on a shared machine,
 //! so two separate runs cannot show a change of a few percent. Here both builds run at the same
 //! time and take turns.
+//!
+//! The other build's `mezzo-launcher` must lie beside its `mezzo`. The frameworks always come from
+//! the current code. A name after the path selects another comparison, whose goal is a ratio to
+//! commit `72862044`:
+//!
+//! - `launch/recovery`: until an agent with 1,000 tasks serves after `kill -9`; at most a third.
+//! - `launch/output`: the CPU time for 100 MB of output in lines of 100 bytes; at most 1.1.
+//! - `default-app`: the row `default-app/cpu`; at most 0.8.
+//! - `api/scale`: the row `api/scale-cpu-calm`, with tasks of 8 s; at most two thirds.
+//! - `failover`: the row `failover/commit`, with 40,000 agents and 80,000 tasks; at most 0.55.
+//! - `router`: requests per CPU second, without and with TLS; at least 1.
+//!
+//! The results of comparisons are only printed.
 
 use std::path::Path;
 use std::time::Duration;

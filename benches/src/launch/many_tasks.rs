@@ -1,5 +1,11 @@
 //! Measurements with a thousand running tasks: exit latency, memory per task, idle CPU and agent
 //! recovery.
+//!
+//! The memory per task counts the launcher and the init process. Unlike the figure of `rivals`, it
+//! excludes master and agent.
+//!
+//! A restarted agent inspects each container's cgroups and namespaces before it serves, because the
+//! isolators need them. Its largest costs are page faults, `open` and `readlink`.
 
 use std::fs;
 use std::time::{Duration, Instant};

@@ -1,4 +1,16 @@
 //! Open-loop measurements: tasks start at a fixed rate, regardless of earlier tasks.
+//!
+//! An agent's task records must survive only a crash of the process, because a reboot ends the
+//! tasks. The agent writes them at once, and syncs at most once in 200 ms.
+//!
+//! The master syncs a task's placement before it sends the launch, so it needs about one sync for
+//! each ACCEPT. Concurrent calls share a sync, and the deletion of a placement waits up to 200 ms
+//! for a later sync. To reach 0.1 syncs per task with single tasks, the master would have to
+//! collect ten ACCEPTs, which would delay a launch by up to 100 ms.
+//!
+//! A single master could launch at once and sync later, like the agent. But a power loss would then
+//! lose the newest placements. If their agent never returned, the master could not tell the
+//! frameworks that those tasks are gone.
 
 use std::collections::{HashMap, VecDeque};
 use std::time::{Duration, Instant};

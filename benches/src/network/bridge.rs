@@ -1,5 +1,9 @@
 //! `network/bridge`: tasks with mapped ports on the bridge network, compared with the host's
 //! network and with Podman.
+//!
+//! The rates are those of 200 tasks that have two mapped TCP ports each, and run `true` in a cached
+//! image. The throughput is one download from a mapped port of 127.0.0.1. Both systems use a veth
+//! pair and the kernel's NAT, so the throughput is close to a tie.
 
 use std::io::Read;
 use std::net::{Ipv4Addr, TcpStream};

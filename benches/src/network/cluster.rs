@@ -3,6 +3,12 @@
 //! - `by_hand`: the baseline of the throughput.
 //! - `connects`: the programs that time connections.
 //! - `transfer`: one stream of iperf3.
+//!
+//! The machines are network namespaces. No wire limits the rates, so they show the cost in CPU
+//! time. `throughput-cpu` counts the whole machine, which must be idle otherwise.
+//!
+//! About a fifth of the CPU time goes to nftables, for the tunnel's outer packets. They pass 16
+//! chains, because each table exists twice. The eBPF program of the fast path takes less than 1 %.
 
 mod by_hand;
 pub mod connects;

@@ -1,5 +1,7 @@
 //! The allocator's time per offer under an allocation policy. In each simulated second, every agent
 //! is offered and declined once.
+//!
+//! The cluster has 10,000 agents. The policy stays, or changes 1,000 weights a second.
 
 use std::hint::black_box;
 use std::time::{Duration, Instant};

@@ -1,4 +1,16 @@
 //! `postgres/failover`: the time until apps write again after the primary's power loss.
+//!
+//! The service has two servers with synchronous replication, and three members of etcd. Each of
+//! five rounds switches the primary's machine off. Apps with psycopg on another machine try to
+//! commit a row, and never restart. The goal is 25 s.
+//!
+//! - `failover`: opens a connection to `url` every 250 ms, as a pool does for waiting requests.
+//! - `failover-libpq-url`, `failover-url`: have one connection, and reconnect after an error.
+//!
+//! The primary's lease takes 16 to 20 s, and Patroni allows no shorter lease. Until the promotion,
+//! the name leads to the lost machine, and each attempt with `url` waits 10 s for its
+//! `tcp_user_timeout`. A lower value would also end healthy connections during a short stall.
+//! `libpq_url` limits an attempt to 2 s with `connect_timeout`, which some drivers refuse.
 
 use std::sync::OnceLock;
 use std::thread::{self, ScopedJoinHandle};

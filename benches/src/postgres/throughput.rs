@@ -1,5 +1,13 @@
 //! `postgres/throughput`: pgbench against a service, and against the same Patroni that `patroni.sh`
 //! starts on the same machines.
+//!
+//! pgbench runs its default transaction with 8 clients at scale 10, for 20 s, over TLS. Three
+//! rounds alternate, and only one side exists at a time. The client has one half of the CPUs, and
+//! the servers have the other half.
+//!
+//! On two processors, all three machines thus share one processor, so the work beside PostgreSQL
+//! counts three times. The readiness checks take 4 % of that processor, debug agents 2 %, and the
+//! TLS of etcd 1 %. To keep that low, a steady server's check asks Patroni only every 5 s.
 
 use std::process::{Child, Command, Stdio};
 

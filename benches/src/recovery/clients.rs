@@ -1,6 +1,11 @@
 //! The time for which the clients of an app fail after the failure of one of its machines.
 //!
 //! A *request* goes through a router. A *call* goes from a task to the app's stable address.
+//!
+//! Both are sent every 50 ms for 25 s, each on a new connection, and fail after 2 s. A row gives
+//! the time until the start of the last failed attempt, or 0 if no attempt has failed. A freeze
+//! stops the machine's daemons and tasks with SIGSTOP. A boot without the agent returns the machine
+//! to the network 5 s after its power loss. The goals are 6 s for a freeze, and 3 s otherwise.
 
 use std::net::SocketAddr;
 use std::panic::resume_unwind;

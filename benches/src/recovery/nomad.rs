@@ -1,5 +1,9 @@
 //! Nomad with three servers and three clients, each in its own network namespace. Its heartbeats
 //! and its rescheduling have their default settings.
+//!
+//! Nomad runs without TLS and without isolation. It has no router, so the comparison ends when the
+//! command starts. Shorter heartbeats would make Nomad faster, but by default it would then also
+//! stop the tasks of a client that was only slow. Mezzo keeps such tasks.
 
 use std::ops::Range;
 use std::path::Path;

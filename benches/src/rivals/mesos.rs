@@ -2,6 +2,11 @@
 //!
 //! Both come from Mesos' Python package, which lacks the two programs that the agent starts for
 //! each task. `containerizer` and `executor` are minimal substitutes for those programs.
+//!
+//! So the figures are not those of a complete installation. The substitutes do not load Mesos'
+//! large library, and their memory is not counted: a complete Mesos launches more slowly, and adds
+//! an executor for each task. On the other hand, the Python interpreter adds to Mesos' time to the
+//! first task and to its idle memory.
 
 pub mod containerizer;
 pub mod executor;

@@ -1,4 +1,13 @@
 //! Optimistic offers against ordinary offers.
+//!
+//! The cluster has 1,000 simulated agents.
+//!
+//! - `commit-latency`: a launch while a larger framework holds all offers for 1 s.
+//! - `commit-cpu`, `commit-conflicts`: 10,000 tasks of four frameworks in a cluster that is 80 %
+//!   full.
+//! - `commit-share-…`: an optimistic and an ordinary framework both want the whole cluster for 20
+//!   s.
+//! - `gangs`: twenty gangs that each need 60 % of the agents, from two frameworks and from one.
 
 use std::time::{Duration, Instant};
 

@@ -6,6 +6,13 @@
 //! - `preemption`: a new guarantee in a full cluster.
 //! - `quotas`: the allocator alone.
 //! - `client`: the framework of these experiments.
+//!
+//! Each ratio is the median of 15 rounds that alternate with the baseline. `scheduling/lending`
+//! needs two idle CPUs, and draws `benches/plots/lending-*.svg`.
+//!
+//! The idle guarantee is 75 % of the cluster. The service requests all CPUs, and uses 20 %. The
+//! rows `qos-…` put a revocable loop without `cpu.idle`, or a loop outside Mezzo, on the service's
+//! CPU. The new guarantee needs 20 of 1,000 full simulated agents.
 
 mod client;
 mod guarantee;

@@ -1,5 +1,8 @@
 //! The gate of the commands that give up an agent: `mezzo mark-agent-gone`, `mezzo cluster rm` and
 //! `mezzo drain --mark-gone`.
+//!
+//! It counts persistent volumes, named volumes, and the only copies of needed built images. Host
+//! paths are not checked. The calls of the operator API check nothing, as in Mesos.
 
 use std::time::Duration;
 

@@ -7,7 +7,7 @@
 //! ```
 //!
 //! The user's certificate only creates the master's session, when the browser presents the link. No
-//! forwarded request carries that certificate. `docs/security/web.md` explains the threats.
+//! forwarded request carries that certificate. `docs/operate/security.md` explains the threats.
 //!
 //! | Module | Contents |
 //! |---|---|
@@ -16,6 +16,15 @@
 //! | `proxy` | the server on loopback |
 //! | `masters` | requests to the first master that answers |
 //! | `error` | errors, and their HTTP statuses |
+//!
+//! The proxy serves one browser, and forwards no request body. A logout or Ctrl-C ends the session
+//! on the masters.
+//!
+//! # Known risks
+//! - Other users of the machine can use up the proxy's connections.
+//! - A program that uses the port before or after the proxy shares the page's origin. It can read
+//!   the editor's drafts with their variables, or leave a script that takes over the next login on
+//!   that port. Drafts stay when a login expires; only a logout deletes them.
 
 mod admission;
 mod error;

@@ -28,7 +28,7 @@ use crate::output::failure::Failure;
 use crate::task::instances;
 use crate::task::lookup::{Lookup, TaskFilter};
 
-/// Maximum number of bytes to read for `--tail`.
+/// Maximum number of bytes to read for `--tail`. At the limit, fewer lines are printed.
 const TAIL_BYTES_MAX: i64 = 64 << 20;
 /// The file in a sandbox with the output of command checks.
 pub(super) const CHECK_OUTPUT: &str = ".check-output";

@@ -1,4 +1,8 @@
 //! Finds the task that a command names, by the task's id or name or by its app.
+//!
+//! If a name fits the tasks of several runs, a command uses the only task that has not ended, or
+//! else the task that ended last. It fails if the name fits several live tasks, or both an app and
+//! another task. While the app scheduler does not answer, only apps with tasks count.
 
 use mezzo_sdk::v1::Task;
 use mezzo_sdk::v1::master::response::{GetTasks, get_agents};

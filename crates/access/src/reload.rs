@@ -2,6 +2,9 @@
 //!
 //! A signal addresses the whole process, so the list of files is global. Reading a file adds it to
 //! the list, and a daemon therefore cannot forget a file.
+//!
+//! The password that masters use among each other changes only with a restart. `mezzo dev` ends on
+//! SIGHUP, like other commands in a terminal.
 
 use std::error::Error;
 use std::path::{Path, PathBuf};

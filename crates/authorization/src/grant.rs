@@ -1,4 +1,9 @@
 //! Permissions by role.
+//!
+//! A developer may be any user inside an image, but cannot start or enter a task with more
+//! privileges, even in the developer's own role. Once an agent has forgotten an ended task, its
+//! role and its user are unknown. Its sandbox is then open only to callers that may access all
+//! sandboxes.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! The ready sets of permissions; `docs/security/acls.md` describes them for operators.
+//! The ready sets of permissions; `docs/operate/by-hand.md` describes them for operators.
 
 use std::fmt;
 use std::str::FromStr;

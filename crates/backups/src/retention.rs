@@ -3,6 +3,10 @@
 //! A snapshot expires only through later scheduled snapshots that *continue* it: they have all its
 //! volumes with the same lineage, and no volume was emptied in between. Backups of lost data thus
 //! never push out the last copies of that data.
+//!
+//! Manual snapshots and those of moves make no snapshot expire. They expire once the later
+//! scheduled snapshots fill all periods. The first snapshot after a loss stays too. While a
+//! snapshot is unreadable, nothing is removed.
 
 use std::collections::BTreeSet;
 

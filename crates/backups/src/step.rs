@@ -30,7 +30,8 @@ impl Step {
     /// The variable that holds the secret key of the storage.
     pub const SECRET_KEY_VARIABLE: &str = "MEZZO_BACKUP_SECRET_KEY";
     /// Maximum size of the definitions that [`Action::Commit`] stores. They travel as secret
-    /// variables, of which a task can have 512 KiB.
+    /// variables, of which a task can have 512 KiB. Further apps are left out, and the backup
+    /// warns.
     pub const DEFINITIONS_BYTES_MAX: usize = 480 << 10;
 
     /// Returns the names and values of the variables that give `definitions` to a commit.

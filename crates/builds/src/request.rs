@@ -35,7 +35,8 @@ pub struct BuildRequest {
 }
 
 impl BuildRequest {
-    /// Maximum length of the line. A byte of a secret takes up to four bytes in it.
+    /// Maximum length of the line of JSON with a build's Dockerfile, arguments, labels and secrets.
+    /// A byte of a secret takes up to four bytes in it.
     pub const BYTES_MAX: usize = 8 << 20;
 }
 

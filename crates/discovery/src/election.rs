@@ -19,6 +19,10 @@
 //! The master with the first znode campaigns even if it has not noticed the leader's failure. If it
 //! still knows a leader, it only waits for a backoff first. A failed campaign never blocks other
 //! masters.
+//!
+//! The default, `--election raft`, is better: here a dead leader is replaced only after the session
+//! timeout, and no election can take place while ZooKeeper is down. An ephemeral znode that belongs
+//! to no master also blocks elections while it is first.
 
 #[cfg(test)]
 mod model;

@@ -7,6 +7,12 @@
 //!   protection       restricts changes of the masters' path, and verifies that restriction
 //!   contender        tells a master when to campaign
 //! ```
+//!
+//! # Known risks
+//! Without certificates, an attacker who can write to the masters' path can announce a false
+//! leader. The path's password crosses the network in plaintext. Even with certificates, such an
+//! attacker can hide the leader from clients, and stop elections under `--election zookeeper`. An
+//! attacker who controls the ensemble, or the connection to it, can exhaust the daemons' memory.
 
 mod announcer;
 mod contender;

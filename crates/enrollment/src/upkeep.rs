@@ -1,5 +1,10 @@
 //! The background work of a daemon: it renews the certificate, follows the roster, and stores the
 //! roster.
+//!
+//! A renewal needs only the key, so a machine or a whole cluster that was off returns by itself
+//! after its certificates have expired. A clock may be an hour behind the masters' clock, or two
+//! thirds of the lifetime ahead. The CA's own certificate lasts ten years and is valid from 1970,
+//! so a wrong clock during its creation does no lasting harm.
 
 use std::convert::Infallible;
 use std::io;

@@ -15,6 +15,10 @@
 //!
 //! The `fail` crate is similar, but takes a lock and hashes a name on each hit, and has no kill
 //! action.
+//!
+//! Every build that includes the crate `mezzo-tests-kills` has the feature, such as `cargo build
+//! --workspace` and `cargo xtask kills --release`. Among the packages, only a test package of
+//! `cargo xtask dist deb --profile dev` has it.
 
 mod points;
 

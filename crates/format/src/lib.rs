@@ -24,6 +24,20 @@ pub type Records = BTreeMap<String, Vec<u8>>;
 pub type Changes = Vec<(String, Option<Vec<u8>>)>;
 
 /// The history of one kind of stored data.
+///
+/// The data of every release must open in all later releases. So the schedulers' records, the JSON
+/// files of a machine, and the labels and definitions in backups each have a `Format`. The masters'
+/// registry has its own mechanism, in `master/core/src/operator/masters/format.rs`.
+///
+/// # Change stored data
+/// 1. Append a migration to the data's `Format`, unless one was added since the last release. Each
+///    scheduler has its list in `src/migrations.rs` of its core, and stores the result in one
+///    atomic round. A file is migrated whenever it is read, and gets the new number with its next
+///    write.
+/// 2. Record the new form beside the existing samples, and never edit those. The test of the
+///    samples names the command.
+/// 3. After a release, add its samples with `tests/conformance/releases/record.sh`, and a test in
+///    `tests/e2e/recovery/releases.rs`.
 pub struct Format<Data: 'static = Value> {
     migrations: &'static [fn(&mut Data)],
 }

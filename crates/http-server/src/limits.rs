@@ -1,21 +1,25 @@
-//! All size, time and count limits of the HTTP server. `docs/reference/limits.md` documents them
-//! for operators.
+//! All size, time and count limits of the HTTP server.
+//!
+//! A peer that is too slow with its headers or its body gets 408, or gRPC's `DEADLINE_EXCEEDED`.
+//! The timeout for a body also applies to the first message of a gRPC call, and to the whole
+//! request of a method that takes a single message.
 
 use std::time::Duration;
 
 use http::{HeaderMap, Method};
 
 /// Maximum total header size on HTTP/2. Mesos clients send a few hundred bytes; a token adds a few
-/// thousand.
+/// thousand. The stream of a larger request is reset.
 pub(crate) const HTTP2_HEAD_BYTES: usize = 64 * 1024;
 /// Maximum size of the request line and headers on HTTP/1.1. This is also hyper's write buffer
-/// size: with 64 KiB, sending the state of a large cluster took a third longer.
+/// size: with 64 KiB, sending the state of a large cluster took a third longer. A larger head gets
+/// 431.
 pub(crate) const HTTP1_BUFFER: usize = 256 * 1024;
-/// Maximum number of headers in a request.
+/// Maximum number of headers in a request. A request with more headers gets 431.
 pub(crate) const HEADERS_MAX: usize = 100;
 
 /// Maximum number of concurrent requests per HTTP/2 connection. One process may host many
-/// frameworks or agents.
+/// frameworks or agents. Further requests wait in the client.
 pub(crate) const STREAMS_MAX: u32 = 1024;
 /// Maximum number of responses being prepared per connection; each takes about 30 KB. Further
 /// requests wait, but their bodies are still read: see `response_slots`.
@@ -34,7 +38,8 @@ pub(crate) const ERROR_RESETS: usize = 64;
 
 /// Default timeout for an unresponsive peer. It must exceed the 75 s after which the master marks
 /// an agent that answers no pings as unreachable. With a shorter timeout, the connection would
-/// close first, and the master would handle a dead agent as merely disconnected.
+/// close first, and the master would handle a dead agent as merely disconnected. It would then wait
+/// for `--agent-reregister-timeout` before it marks the agent.
 const PEER_TIMEOUT: Duration = Duration::from_secs(120);
 /// Minimum peer timeout. A lower value would mistake a busy machine for a dead machine.
 pub const PEER_TIMEOUT_MIN: Duration = Duration::from_secs(1);

@@ -1,4 +1,10 @@
 //! The division of a fixed capacity among tenants (`docs/reference/limits.md#shares`).
+//!
+//! A tenant is usually a top-level role with its sub-roles. For the definitions of apps, it is the
+//! top-level group, and the apps in the root group are one more tenant.
+//!
+//! A share shrinks when the other tenants grow. A tenant above its share keeps what it has, but
+//! gets nothing new. So tenants that compete for short-lived things soon hold equal amounts.
 
 use crate::Budget;
 

@@ -1,4 +1,6 @@
 //! Tests a plugin without a daemon: `mezzo plugins check`.
+//!
+//! The sample container has one unit of each of the plugin's resources, and no cgroup.
 
 mod sample;
 

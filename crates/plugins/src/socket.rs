@@ -1,4 +1,8 @@
 //! Connections to a plugin.
+//!
+//! The agent hides the socket's directory from tasks, and therefore refuses a socket directly in
+//! `/run`. Running tasks can see a directory that the plugin has recreated, so the socket's
+//! permissions must also keep their users out.
 
 use std::io;
 use std::path::Path;

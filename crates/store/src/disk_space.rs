@@ -5,6 +5,11 @@
 //!   and acknowledgements are still written.
 //! - The *reserve* is a preallocated file that protects against other writers on the same file
 //!   system. It is deleted when the disk is full, and recreated when space is available.
+//!
+//! While a daemon rejects new work, its `/health` still returns 200, because a restart would not
+//! help, but `GET_HEALTH` returns `healthy: false`. Launches get `TASK_DROPPED`. After an exhausted
+//! quota or a lack of inodes, the daemon may have to restart itself, and then loses its queued
+//! writes.
 
 use std::fmt;
 use std::fs::{self, File};

@@ -1,4 +1,9 @@
 //! Logs to stderr.
+//!
+//! A span names the subject of a line: `container` from its launch to its removal, `agent_link` for
+//! a connection between an agent and a master, `subscription` for a framework's event stream, and
+//! `request` until its response starts. A filter that names only modules hides the spans, so add a
+//! level, as in `error,mezzo::audit=info`.
 
 use std::error::Error;
 use std::io::{self, IsTerminal, Write};

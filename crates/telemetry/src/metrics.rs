@@ -21,6 +21,38 @@ use crate::timer::Timer;
 
 /// A registry of metrics, keyed by their Mesos names and shared by its clones. Counter and gauge
 /// handles are lock-free.
+///
+/// # Add a metric
+/// Never rename a released metric, because dashboards depend on its name.
+///
+/// 1. Use Mesos' name if it has the metric. Otherwise use the prefix `master/`, or `slave/` for the
+///    agent. A timer's name ends in `_ms`. The name for Prometheus is derived.
+/// 2. Get a handle from `counter`, `gauge` or `timer`. In a core, add a field to its
+///    `statistics.rs` instead, and export it in `master/src/metrics.rs` or `agent/src/metrics.rs`.
+///    In the master, update a sum with each change, because a scrape must not visit all tasks or
+///    agents.
+/// 3. Put an id or a user's text into a label with `family_source`, and limit the number of values.
+///    Mesos' names that contain an id go through `snapshot_source`, which Prometheus does not see.
+///    A scheduler returns its series from `Api::observe`, so that they are filtered for each
+///    caller.
+/// 4. Export a counter as 0 before its first event, or Prometheus misses that increase. Omit a
+///    value that cannot be measured.
+/// 5. Test that the event changes the value, as in `master/src/metrics/tests.rs`.
+/// 6. Add a row to the daemon's `catalog.tsv`. If operators should act on the metric, add a rule to
+///    `packaging/prometheus/mezzo-rules.yml`.
+///
+/// # Catalogs
+/// `cargo xtask docs` generates the list of metrics from the files `catalog.tsv`. As root, it also
+/// fails if a test cluster exports an undeclared name, type or label, or lacks a metric without a
+/// condition. Tabs separate these columns:
+///
+/// - name: as in `/metrics/snapshot`, or else the name in Prometheus without `_total`. A variable
+///   part is a placeholder, such as `<role>`.
+/// - type: `counter`, `gauge`, `timer` or `histogram`.
+/// - endpoints: `both`, `prometheus` for `family_source`, or `snapshot` for `snapshot_source`.
+/// - labels: the names other than `le`, separated by commas, or `-`.
+/// - condition: when the metric exists, or `-` if an agent or a leading master always exports it.
+/// - description: one sentence.
 #[derive(Clone, Default)]
 pub struct Metrics {
     shared: Arc<Shared>,

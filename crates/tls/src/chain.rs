@@ -5,6 +5,9 @@
 //! parses all intermediate certificates again, and webpki allows 200,000 steps. The work is
 //! therefore the number of steps times the size of the intermediates. A limit on the number of
 //! certificates is not enough: eight CAs with the same name form 20,160 paths of length six.
+//!
+//! The limits apply to every chain that Mezzo verifies: from clients, masters, agents, image
+//! registries and the servers of task URIs. Beyond a limit, the handshake fails.
 
 use tokio_rustls::rustls::Error;
 use tokio_rustls::rustls::pki_types::{CertificateDer, SubjectPublicKeyInfoDer};

@@ -9,9 +9,12 @@ use mezzo_proto::v1::agent_problem::Kind;
 
 use crate::{CLUSTER_NETWORK, NetworkMode};
 
-/// Limits on the problems of one agent, which the master keeps in memory and sends to schedulers.
+/// Maximum number of the problems of one agent, which the master keeps in memory and sends to
+/// schedulers. It drops further problems.
 const PROBLEMS_MAX: usize = 7;
+/// Length to which the master cuts the message of a problem.
 const MESSAGE_BYTES_MAX: usize = 1024;
+/// Length to which the master cuts the name of a problem's network.
 const NETWORK_BYTES_MAX: usize = 64;
 
 /// The part of a machine that has a problem. Displays as a clause, such as

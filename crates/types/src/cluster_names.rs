@@ -13,10 +13,11 @@ pub const CLUSTER_DOMAIN: &str = "mezzo.internal";
 pub const VIP_DOMAIN: &str = "l4lb.thisdcos.directory";
 /// The framework whose names are directly below [`CLUSTER_DOMAIN`]: the app scheduler.
 pub const PRIMARY_ZONE: &str = "marathon";
-/// Maximum number of ports with their own backends at one stable address.
+/// Maximum number of ports with their own backends at one stable address. A name that several apps
+/// share keeps its lowest ports.
 pub const STABLE_PORTS_MAX: usize = 32;
 /// Maximum number of backends of one port of a stable address. Every agent receives each change of
-/// the list.
+/// the list. Further instances are left out.
 pub const STABLE_BACKENDS_MAX: usize = 1024;
 
 /// The parent of the domains of all other frameworks.

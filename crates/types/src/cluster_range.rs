@@ -12,12 +12,15 @@ pub const DEFAULT_TUNNEL_PORT: u16 = 4797;
 /// The valid ports of the tunnel. Agents drop all other UDP traffic to that port, so it must not be
 /// a well-known port, a port for tasks or an ephemeral port.
 pub const TUNNEL_PORTS: RangeInclusive<i64> = 1024..=30_999;
-/// Maximum number of routes that an agent reports to the master.
+/// Maximum number of routes that an agent reports to the master. Only the agent checks its further
+/// routes.
 pub const REPORTED_ROUTES_MAX: usize = 1024;
 /// Maximum number of peers that an agent probes, and can report as failing. Each peer costs a
-/// socket, and about two probes a second.
+/// socket, and about two probes a second. Only the master judges the other machines.
 pub const PROBED_PEERS_MAX: usize = 128;
-/// Maximum number of roles and segments whose task addresses one agent follows.
+/// Maximum number of roles and segments whose task addresses one agent follows. The tenants get
+/// shares of this number, and a task beyond its share fails. Each release of an app with segments
+/// adds a segment.
 pub const FOLLOWED_ROLES_MAX: usize = 1024;
 /// The key that an agent follows like a role, to learn the subnets whose agents have reported their
 /// tasks to the leader. It sorts before all roles.

@@ -7,6 +7,8 @@
 //! v0 has no field for a token, but a driver addresses each message to the id in its
 //! `MESOS_SLAVE_PID`. An agent that authenticates executors therefore names itself `slave(TOKEN)`
 //! instead of `slave(1)`.
+//!
+//! A container with its own network needs no token, and can act only for itself.
 
 mod calls;
 mod events;

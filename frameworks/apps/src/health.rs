@@ -1,5 +1,9 @@
 //! Runs the checks of `mezzo-health` beside the leader's loop, and reports their lasting faults to
 //! the journal. A survey without news starts no round, unless projects have volumes.
+//!
+//! The permission set `scheduler` allows all checks. Other rules must grant `view_roles`,
+//! `view_frameworks`, `view_services`, and `get_endpoints` for `/metrics/snapshot`. A check that
+//! cannot run is logged at the level `debug`.
 
 mod cluster;
 mod disks;

@@ -11,7 +11,8 @@ use tokio::time::{Instant, timeout};
 
 use crate::leader::quotas::{self, QuotaError};
 
-/// Maximum time for which a request waits for the lists.
+/// Maximum time for which a request waits for the lists. A dry run then accepts the apps with a
+/// warning.
 const LISTING_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug, thiserror::Error)]

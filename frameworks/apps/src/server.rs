@@ -111,7 +111,7 @@ impl Server {
         let scheduling = shell.run(apps, node, heartbeat, ready, shutdown);
 
         // The boxes make rustc compile this daemon once, in its own crate
-        // (docs/decisions/0002-two-profiles.md).
+        // (docs/develop/decisions.md).
         Box::pin(async move {
             let Some(router) = router else { return Ok(scheduling.await?) };
 

@@ -1,4 +1,11 @@
 //! Requests to the service scheduler, and the import of its journal.
+//!
+//! The leader keeps one request for new entries open. It stores the entries, which keep their ids,
+//! together with the source's sequence. A failover of either scheduler therefore neither loses nor
+//! repeats an entry. The count of a service's problem arrives with the problem's end.
+//!
+//! The scheduler calls as its own principal, which needs `view_services`. While the service
+//! scheduler is missing, the imported problems stay open.
 
 use std::convert::Infallible;
 use std::io;

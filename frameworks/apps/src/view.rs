@@ -3,6 +3,9 @@
 //!
 //! The fields of each type are in the order of the wire. Marathon omits most unset fields; an
 //! `Option` without `skip_serializing_if` is written as `null` on purpose.
+//!
+//! Groups omit `enforceRole` if it is false, and queue entries omit the default `role`, because the
+//! Python client fails on these keys. `readinessCheckResults` have no `lastResponse`.
 
 mod app;
 mod deployment;

@@ -1,4 +1,7 @@
 //! The question that a client asks the schedulers before it calls a master or an agent.
+//!
+//! The app scheduler answers at `POST /mezzo/v1/impact`, and the service scheduler at `POST
+//! /v1/impact`. The answers name only the apps and services that the caller may view.
 
 use mezzo_types::SecretName;
 use serde::{Deserialize, Serialize};

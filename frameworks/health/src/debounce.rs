@@ -1,4 +1,8 @@
 //! Turns verdicts that last into the problems of a journal, without I/O.
+//!
+//! A problem keeps the text with which it began. A check that cannot run begins and ends nothing,
+//! so a full volume on a lost machine stays a problem. Under a new leader, the delay of a fault
+//! that is not yet a problem starts again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};

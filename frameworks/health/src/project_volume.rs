@@ -1,4 +1,7 @@
 //! The warning about a project's volume that is almost full, or whose growth is about to end.
+//!
+//! The warning begins at two thirds of the size that a volume can grow to, and comes again at 85 %.
+//! A volume with a fixed size gets only the second warning.
 
 use mezzo_apps_model::api::Volume;
 use mezzo_journal::{Subject, SubjectKind};

@@ -2,6 +2,13 @@
 //!
 //! Marathon destroys every volume whose instance it does not know. The engine needs a request, so
 //! restoring the masters from an older backup deletes no data.
+//!
+//! A request with a persistence id destroys only that volume, because the volumes that a project
+//! has taken over from an instance share one reservation. A service, whose user waits, also ends a
+//! request when DESTROY has finished.
+//!
+//! After a restore, a service drops the requests of the backup. An app keeps them, because its next
+//! instance would otherwise get the volume that a user has wiped.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -13,6 +20,7 @@ use mezzo_types::{AgentId, Now, Resources};
 use crate::demands::Probe;
 
 /// Maximum number of requests. Requests for agents that never return would otherwise accumulate.
+/// Beyond the limit, the volumes of one instance stay.
 const DELETIONS_MAX: usize = 100_000;
 /// A reservation counts as destroyed when its agent's offers have lacked it for this time. A single
 /// offer proves nothing, because a task or another offer may still hold the reservation.
@@ -20,7 +28,8 @@ const ABSENCE: Duration = Duration::from_secs(600);
 /// Minimum pause before the same operations are repeated. An agent with a full disk refuses them,
 /// and the master then offers their resources again at once.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
-/// Maximum number of agents whose offers are demanded at once. Owners need the other demands.
+/// Maximum number of agents whose offers are demanded at once. Owners need the other demands. More
+/// agents take turns.
 const PROBED_AGENTS_MAX: usize = 8;
 
 /// The request to destroy the volumes of one reservation, with their data.

@@ -1,4 +1,9 @@
 //! The rules that every stop must pass.
+//!
+//! A stop has two steps. The scheduler calls `check_stop` before it stores the stop, or takes the
+//! task out of routing. It then calls `kill`, and the engine checks the gate again before each
+//! KILL, because a hold can begin at any time. A refused kill continues when the hold ends. A new
+//! rule for stops belongs here.
 
 use crate::Hold;
 

@@ -2,6 +2,14 @@
 //!
 //! A decision that follows from such records could stop a wanted task or delete wanted data. No
 //! timer ends a hold.
+//!
+//! An owner is held while its records come from a backup, a record is unreadable, or it has a
+//! *stray*: a live task that may be newer than the records. The hold ends when no reason is left,
+//! or when a user adopts or removes the owner.
+//!
+//! Apps recognize strays by a marker in the UUID, and services by a gap in their serial numbers.
+//! Apps cannot adopt a task that is unreachable or being killed, so such a task continues a hold,
+//! but begins none.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,5 +1,4 @@
 //! The engine under the app scheduler and the service scheduler, without I/O.
-//! `docs/internals/instances.md` explains the design.
 //!
 //! A scheduler decides which tasks and volumes an *owner*, which is an app or a service, should
 //! have. The [`Engine`] decides whether a step is safe, and repeats it until it is done.

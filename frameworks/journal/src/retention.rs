@@ -6,7 +6,9 @@ use mezzo_limits::Budget;
 
 use crate::Entry;
 
-/// Number of facts and ended problems that each role keeps: months of a team's usual work.
+/// Number of facts and ended problems that each role keeps: months of a team's usual work. Beyond
+/// it, the more numerous sort loses its oldest entry. The cluster's own events count as one more
+/// role.
 pub(crate) const ROLE_ENTRIES_MAX: usize = 1000;
 
 /// Maximum number of a role's open problems. As many ended problems outlast any number of facts, so
@@ -17,7 +19,8 @@ pub(crate) const ROLE_PROBLEMS_MAX: usize = ROLE_ENTRIES_MAX / 2;
 const PROBLEMS_MAX: usize = 2000;
 
 /// Size of all facts and ended problems, about 10,000 entries. The journal thus fits into the part
-/// of the masters' store that apps and services cannot fill.
+/// of the masters' store that apps and services cannot fill. Beyond the limit, the largest role
+/// loses an entry.
 const BYTES_MAX: usize = 8 << 20;
 
 /// Estimated size of a stored entry without its texts.

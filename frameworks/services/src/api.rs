@@ -1,4 +1,11 @@
-//! The leader's REST API; see `docs/services/api.md`.
+//! The leader's REST API; see `docs/reference/api.md`.
+//!
+//! These requests serve other parts of Mezzo:
+//! - `GET /v1/secrets` returns the `pinned` versions of each service's secrets, and whether the
+//!   scheduler is still `copying` its endpoints for apps.
+//! - `GET /v1/demands` returns the tasks that wait for offers. A gang's reservation gives way to
+//!   them.
+//! - The dry run of a DELETE regards each `after=SERVICE` as deleted.
 
 mod error;
 mod explain;

@@ -5,6 +5,10 @@
 //! | none | The masters store plain records |
 //! | ready | Plain records are stored again, encrypted |
 //! | wrong | A write of an encrypted record fails and ends the term. The next term leaves those services alone, and ends when the key is back |
+//!
+//! Backups from before the first key keep the plain passwords, and so do the masters' files until
+//! they are compacted. While the key is wrong, only users with rights in all roles may see the
+//! services.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -69,7 +69,7 @@ impl Server {
     ) -> BoxFuture<'static, Result<(), ShellError>> {
         let services = Services(Arc::clone(&self.daemon));
         // The boxes make rustc compile this daemon once, in its own crate
-        // (docs/decisions/0002-two-profiles.md).
+        // (docs/develop/decisions.md).
         Box::pin(self.shell.run(services, self.daemon, heartbeat, ready, shutdown))
     }
 }

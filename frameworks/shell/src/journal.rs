@@ -35,7 +35,7 @@ impl JournalFeed {
     }
 }
 
-/// The parameters that both schedulers accept; see `docs/apps/events.md`.
+/// The parameters that both schedulers accept; see `docs/apps/observe.md`.
 #[derive(Clone)]
 pub struct JournalQuery {
     after: Option<u64>,

@@ -1,5 +1,4 @@
 //! The master's limits, for a scheduler that checks work before it accepts that work.
-//! `docs/reference/limits.md` lists them.
 
 use mezzo_proto::v1;
 use mezzo_types::user_of;
@@ -20,7 +19,9 @@ pub const LAUNCH_BYTES_MAX: usize = 4 << 20;
 const DESCRIPTION_BYTES_MAX: usize = 248 << 10;
 /// The master's 1 MiB, less room for the resources.
 const EXECUTOR_BYTES_MAX: usize = 960 << 10;
+/// Maximum size of the command of a check or of `preStop`.
 const CHECK_COMMAND_BYTES_MAX: usize = 64 << 10;
+/// Maximum length of the name of a task's user.
 const USER_BYTES_MAX: usize = 1024;
 
 /// A part of a launch or a record that is too large.

@@ -12,7 +12,7 @@ use mezzo_types::{FrameworkId, Principal, Quantities};
 use crate::{ConstraintError, Constraints, ExpressionMemory};
 
 /// Maximum number of weights and constraints. Applying that many takes milliseconds, during which
-/// no offers are made.
+/// no offers are made. After a larger policy, the previous policy stays until it lapses.
 const ENTRIES_MAX: usize = 10_000;
 const VALID_FOR_DEFAULT: Duration = Duration::from_secs(60);
 

@@ -1,4 +1,18 @@
 //! Decides which addresses belong to the machine that sends a request, without I/O.
+//!
+//! Routers and other agents connect to an agent's address. With a false address, the holder of an
+//! agent token could publish any internal server. The masters cannot tell who owns a name, so such
+//! a token still gets a certificate for any web site.
+//!
+//! # Known risks
+//! - A certificate from before a move stays valid until it expires. A machine that can intercept
+//!   the packets for its old address can pose as that address's server until then.
+//! - The owner of a name can change its address after the join. Routers use an agent's name only
+//!   for instances that the scheduler has adopted.
+//! - An agent without a record, such as after a restore, can claim any routable address that no
+//!   other machine has.
+//! - The masters do not know the ranges of CNI networks, so an agent can report any routable
+//!   address for a task there. Routers use it only for a port without a host port.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;

@@ -19,6 +19,32 @@
 //! | `drain` | agents that operators take out of service |
 //! | `pool` | the revocable resources that agents lend |
 //! | `pruning` | unreachable and gone agents that the registry forgets |
+//!
+//! # Known risks
+//! A compromised agent can do the following, even in a fully secured cluster:
+//!
+//! - Claim another machine's host name, unless it has joined with a token.
+//! - Take the id of another principal's agent that is drained and disconnected, and receive that
+//!   agent's tasks and secrets after its reactivation.
+//! - Read the `FrameworkInfo` of any framework.
+//! - Report tasks that it does not run. They count towards their role's quota and their principal's
+//!   memory budget, and block their ids, until the agent is marked gone.
+//! - Add its address to DNS names that no framework has published, such as those of missing apps,
+//!   of containers in pods, and of held apps and services.
+//! - Invent frameworks. They get no DNS names and never pass for a scheduler, but can use up the
+//!   budget of unauthenticated frameworks.
+//! - Invent ended tasks and ids, so that older entries leave the history, and new ids become very
+//!   high.
+//! - Slow the leader down, by registering repeatedly or by not reading, and distort shares by
+//!   reporting resources that it lacks.
+//! - Exhaust the master's memory with unread HTTP/2 data, because agents are exempt from that
+//!   limit.
+//! - Register many agents that do not exist. With `--recovery-agent-removal-limit` below 100%, the
+//!   next leader then exits.
+//! - Pose as the rebooted host of a disconnected agent of its principal, or use up that principal's
+//!   memory budget.
+//!
+//! After a restore, any caller that knows the id of a newer agent can register under that id first.
 
 mod admission;
 mod clones;

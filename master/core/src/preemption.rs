@@ -2,6 +2,10 @@
 //!
 //! The cluster has one preemption in progress at a time. Victims count towards quotas until they
 //! have ended, so a second preemption could push their role below its guarantee.
+//!
+//! If the victims ignore their stop signal, each preemption thus takes the agent's
+//! `--eviction-grace`. A new leader preempts nothing until all agents have reconnected or become
+//! unreachable.
 
 use std::time::Duration;
 

@@ -2,8 +2,14 @@
 //!
 //! A request may have 64 MiB, but an entry of the replicated log only 16 MiB. Data that will be
 //! persisted is therefore measured before any state changes, and the error reports the size and the
-//! limit. The limits are far above what Mesos frameworks send; `docs/reference/limits.md` lists
-//! them.
+//! limit. The limits are far above what Mesos frameworks send.
+//!
+//! If a change passes all checks and is still too large for the log, its caller gets 413, an ERROR
+//! event or a closed connection. The master logs the failure, and remains the leader.
+//!
+//! The registry as a whole has no size limit. A new or lagging master receives all of it from the
+//! leader. While it loads the registry, it needs about three times that size in additional memory
+//! and disk space.
 
 mod calls;
 mod commands;
@@ -34,14 +40,15 @@ pub(crate) use tasks::{ACCEPT_BYTES_MAX, executor, task};
 pub(crate) const FRAMEWORK_INFO_BYTES_MAX: usize = 64 << 10;
 
 /// Maximum length of an error message. It may quote the request, and is repeated for each task of
-/// that request.
+/// that request. A longer message loses its middle.
 const MESSAGE_BYTES_MAX: usize = 4096;
 
 /// Maximum length of a user name or a principal. The length matters because these names are copied
 /// into tasks and audit log entries.
 const NAME_BYTES_MAX: usize = 1024;
 
-/// Maximum length of an id or UUID in a status that an agent reports.
+/// Maximum length of an id or UUID in a status that an agent reports. The master removes a longer
+/// executor id or UUID, and replaces a longer agent id with that of the sender.
 pub(crate) const STATUS_ID_BYTES_MAX: usize = 255;
 
 /// Returns the message, cut to `MESSAGE_BYTES_MAX`. The middle is removed, because the start names

@@ -6,7 +6,8 @@ use mezzo_types::{AgentId, IdMap, Now};
 
 use crate::schedule::Schedule;
 
-/// Maximum number of concurrent probes. Each probe takes up to three file descriptors.
+/// Maximum number of concurrent probes. Each probe takes up to three file descriptors. Further
+/// probes wait, and silent agents go first.
 pub(crate) const PROBES_MAX: usize = 1000;
 
 /// A request to find out whether the machine at `address` runs.

@@ -9,7 +9,7 @@
 //! The leader authenticates the caller, and the destination authorizes the request. The destination
 //! receives neither the caller's nor the master's credentials. Each request has its own connection
 //! and both bodies are streamed, so a slow reader slows only its own request.
-//! `docs/security/web.md` explains the threats.
+//! `docs/operate/security.md` explains the threats.
 //!
 //! | Module | Contents |
 //! |---|---|
@@ -24,6 +24,20 @@
 //! | `follower` | forwarding from a follower to the leader |
 //! | `upstream` | connections, and the filters for untrusted responses |
 //! | `slots` | the limit on concurrent requests |
+//!
+//! A gRPC client names the agent in the metadata key `mezzo-agent`. The executor API is not
+//! relayed, and a scheduler with another `--framework-name` is not found. A browser saves a sandbox
+//! file and never displays it, so the file cannot run scripts.
+//!
+//! # Known risks
+//! - A restore brings back the backup's unexpired sessions, except those of enrolled users.
+//! - A framework or a compromised agent can test which ports the leader reaches, by announcing
+//!   their addresses. Without TLS, the agent can also have its gRPC calls sent there.
+//! - Without TLS, a program that takes the port of a dead scheduler on another machine receives its
+//!   requests until the next scheduler leads. An eavesdropper who reads the scheduler's token can
+//!   act as any caller for that long.
+//! - In an open cluster, a framework can pose as the app scheduler.
+//! - Callers can use the leader's bandwidth and memory, up to the limits in `slots`.
 
 mod agent;
 mod cluster;

@@ -4,6 +4,13 @@
 //! to every port of a host, including the ports of tasks, so each request also needs the *key*. The
 //! page keeps the key in `localStorage`, which is separate for each port, and sends it as a query
 //! parameter, because links and WebSockets cannot set headers.
+//!
+//! A session is valid only below `/ui/api`, whose endpoints belong to the page and may change in
+//! any release. It cannot create sessions or links, change users or obtain a token.
+//!
+//! A session also ends when its token expires, or when its principal's entry in `--credentials` has
+//! changed and the masters have restarted. After a mere reload, open sockets and downloads
+//! continue. All masters need identical entries, because two hashes of one secret differ.
 
 use axum::response::{IntoResponse, Response};
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};

@@ -28,7 +28,8 @@ use tokio::time::timeout;
 use crate::error::Cause;
 use crate::{Registration, Relay, RelayError, upstream};
 
-/// Maximum number of frameworks that are tried for one request.
+/// Maximum number of frameworks named `marathon` that are tried for one request: those of the
+/// principal `marathon`, and then the oldest.
 const CANDIDATES_MAX: usize = 4;
 /// Timeout for the head of a response.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);

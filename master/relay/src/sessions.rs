@@ -24,8 +24,10 @@ pub const SESSIONS_NAMESPACE: &str = "mezzo.sessions";
 /// The principal whose quota the table uses.
 const OWNER: &str = "(master)";
 
+/// Maximum number of sessions and login links of all principals. A further request gets 503.
 const ENTRIES_MAX: usize = 10_000;
-/// Beyond this number, a new entry replaces the principal's entry that expires first.
+/// Maximum number of a principal's sessions and login links. Beyond it, a new entry replaces the
+/// principal's entry that expires first.
 const ENTRIES_PER_PRINCIPAL_MAX: usize = 128;
 
 /// Returns the current time in seconds since 1970.

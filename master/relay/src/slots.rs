@@ -7,7 +7,10 @@ use parking_lot::Mutex;
 
 use crate::RelayError;
 
+/// Maximum number of open relayed requests. A further request gets 503, and `mezzo` then tries the
+/// agent's own port.
 const REQUESTS_MAX: usize = 2048;
+/// Maximum number of the open relayed requests of one principal. A follower counts per IP address.
 const REQUESTS_PER_CALLER_MAX: usize = 512;
 
 /// The number of open requests of each caller.

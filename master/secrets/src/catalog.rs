@@ -16,11 +16,14 @@ use prost::Message;
 use crate::error::SecretError;
 use crate::records::Change;
 
-/// Maximum size of the versions of a top-level role and its subroles.
+/// Maximum size of the versions of a top-level role and its subroles. Each version counts with
+/// about 600 more bytes. The versions of all roles count as the state of one principal, which can
+/// have 256 MiB.
 pub(crate) const ROLE_BYTES_MAX: usize = 8 << 20;
 /// Maximum number of versions of a name, so that one write can remove them all.
 pub(crate) const VERSIONS_MAX: usize = 4096;
-/// Maximum number of tombstones of a top-level role and its subroles.
+/// Maximum number of tombstones of a top-level role and its subroles. A tombstone keeps the last
+/// version number of a removed secret. Beyond the limit, new versions in the role skip numbers.
 pub(crate) const TOMBSTONES_MAX: usize = 1024;
 /// Estimated memory of a version beyond its encoding and its key.
 const VERSION_OVERHEAD_BYTES: usize = 512;

@@ -16,6 +16,20 @@
 //! | `delivery`, `launch` | values and registry logins for tasks |
 //! | `services` | the rules for the names `service://SERVICE/ENDPOINT` and `backup://storage` |
 //! | `state_values` | encrypted values in the state of frameworks |
+//!
+//! # Who can read a value
+//! - Each value is bound to its role, name and version. HKDF-SHA256 derives the master key. A
+//!   backup shows the names, authors and lengths of values, and with the key file all values. The
+//!   ciphertext of a removed version stays in backups, and for some time on the masters' disks.
+//! - A caller with `manage_secrets` cannot read a value, but `set` reveals whether a guess equals
+//!   the current value.
+//! - Both schedulers can start tasks in every role. An agent cannot ask for a secret, but a
+//!   compromised agent can attract tasks.
+//! - Values travel only over TLS, or within the master's machine. Running tasks never depend on the
+//!   store.
+//!
+//! No command encrypts existing values with another master key. After a reset and a return to the
+//! old key, only the values from between the two resets are unreadable.
 
 mod calls;
 mod catalog;

@@ -1,5 +1,11 @@
 //! Legacy Mesos read endpoints: `/state`, `/state-summary`, `/slaves`, `/frameworks`, `/tasks`,
 //! `/roles`.
+//!
+//! These differ from Mesos:
+//! - `/roles` has `guarantee_deficit` for a caller who may view all roles, if the free resources do
+//!   not cover the unmet guarantees. The `quota` of a role may have `preemptible`.
+//! - A framework's `used_resources` lists each port that any of its tasks uses. Mesos' list can be
+//!   wrong if tasks on different agents use the same port (MESOS-2623).
 
 use std::sync::Arc;
 

@@ -1,5 +1,8 @@
 //! Builds responses from the view (the read-only copy of the cluster state) and sends them. Runs
 //! outside the leader loop, with limited concurrency.
+//!
+//! Reads of the cluster state use at most half of the master's CPUs, and run one at a time on each
+//! connection.
 
 use std::sync::Arc;
 
@@ -21,7 +24,7 @@ use crate::view::{ChunkedBody, View};
 
 /// Maximum total size in bytes of old state snapshots that are kept in memory only because slow
 /// clients are still reading responses built from them. Enough for a few copies of a large
-/// cluster's state.
+/// cluster's state. Beyond the limit, the oldest responses are aborted.
 ///
 /// A client is slow if it has not finished reading its response after 10 s. This memory does not
 /// count towards the HTTP server's budget for large requests and responses.

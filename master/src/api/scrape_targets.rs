@@ -22,7 +22,8 @@ use super::Context;
 const PROMETHEUS_PATH: &str = "/metrics/prometheus";
 /// Time for the app scheduler's list of routers. A hung scheduler must not hide the other daemons.
 const ROUTERS_TIMEOUT: Duration = Duration::from_secs(3);
-/// Maximum size of that list, which includes the routers' problems.
+/// Maximum size of the app scheduler's list of routers, which includes their problems. With a
+/// larger list, no router is a target.
 const ROUTERS_BYTES_MAX: usize = 4 << 20;
 
 #[derive(Serialize)]

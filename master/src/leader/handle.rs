@@ -28,11 +28,12 @@ use crate::leader::spans::link_span;
 
 /// Limits of a framework's event queue. A framework that reads so slowly that its queue overflows
 /// is disconnected with an error. The limits are high because a single RECONCILE can queue 100,000
-/// updates.
+/// updates. Status updates and messages of executors may fill only half of the queue. Beyond that
+/// they are dropped, and the agents resend the updates.
 pub(crate) const STREAM_QUEUE: QueueLimits = QueueLimits { messages: 131_072, bytes: 128 << 20 };
 /// Limits of an agent's message queue. They leave room for the most that one caller can queue
 /// before its calls wait (see `link_backlog.rs`), for messages to executors, and for the messages
-/// of other callers.
+/// of other callers. If the queue overflows, the connection is closed, and the agent reconnects.
 pub(crate) const LINK_QUEUE: QueueLimits = QueueLimits { messages: 262_144, bytes: 256 << 20 };
 /// Length of an agent's message queue at which messages to executors are dropped.
 pub(crate) const EXECUTOR_MESSAGE_QUEUE: QueueLimits =

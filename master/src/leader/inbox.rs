@@ -23,7 +23,8 @@ use crate::leader::network::{NetworkCall, NetworkMessage};
 
 /// Maximum memory of one caller's waiting calls. A limit on connections would not bound this
 /// memory, because a call stays queued after its client disconnects. The content of a large call is
-/// not counted here, because the global request memory budget already limits it.
+/// not counted here, because the global request memory budget already limits it. A further call
+/// gets 503, and a further SUBSCRIBE loses its stream.
 const CALLER_BYTES_MAX: usize = 256 << 20;
 /// Estimated memory of a waiting call without its content.
 const CALL_BYTES: usize = 1024;

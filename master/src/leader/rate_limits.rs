@@ -1,5 +1,7 @@
 //! Parses `--rate-limits`, which has the format of the Mesos flag (`RateLimits` in
 //! `include/mesos/mesos.proto`).
+//!
+//! Unlike in Mesos, an unknown field is an error, because a misspelt limit would have no effect.
 
 use mezzo_access::json_or_file;
 use mezzo_master_core::{CallRate, CallRates};

@@ -31,7 +31,8 @@ fn may_be_dropped(event: &Event) -> bool {
 /// Maximum encoded size of an event: the default message size limit of gRPC clients, minus the five
 /// bytes that `ConnectResponse` adds. A client ends its subscription if it receives a larger event.
 /// Without this limit, an agent could disconnect a framework again and again by sending huge status
-/// updates.
+/// updates. A larger status loses its `data` and `labels`, and then its other details. A larger
+/// message of an executor is dropped.
 const EVENT_BYTES_MAX: usize = (4 << 20) - 5;
 
 /// Length to which `TaskStatus.message` is truncated if the status update is too large to send.

@@ -1,4 +1,9 @@
 //! Metrics computed from the view: resources, frameworks and roles.
+//!
+//! The totals include disconnected agents until they are unreachable. `used` is the allocated
+//! amount, and not the usage. A shared volume counts once. Identical shared volumes of different
+//! agents also count once, which makes the gauges too low. The metrics of a framework disappear
+//! with the framework, whereas Mesos keeps them for a while.
 
 use std::fmt::Write;
 

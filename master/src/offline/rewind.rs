@@ -1,5 +1,13 @@
 //! The rules for a master that continues alone from an earlier state of its cluster, after a
 //! restore or the loss of a majority.
+//!
+//! The cluster, its agents and its frameworks keep their ids. Newer tasks and frameworks are added
+//! again when their agents reconnect. In the 24 hours after a restore, the id of a newer framework
+//! goes only to the principal that an agent reports with its tasks, so a framework without tasks
+//! waits for `--agent-reregister-timeout`.
+//!
+//! New secrets get the numbers of lost versions again. The replicated log of a Java framework loses
+//! its later entries, so stop such a framework before a restore.
 
 use std::collections::BTreeMap;
 

@@ -24,7 +24,8 @@ const OFFERS: u32 = 7;
 const INVERSE_OFFERS: u32 = 8;
 
 /// Maximum length of a framework's name in metrics. The name is repeated in each of the framework's
-/// roughly seventy metrics, so a long name would inflate the metrics response.
+/// roughly seventy metrics, so a long name would inflate the metrics response. A longer name is
+/// truncated.
 const METRIC_NAME_BYTES_MAX: usize = 128;
 
 /// Properties and connection state of a framework.

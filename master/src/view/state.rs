@@ -45,7 +45,8 @@ pub(crate) struct HistoryLimits {
 
 /// Default limit on the total size of completed tasks. Enough for 50 completed and 150 active
 /// frameworks with 1000 typical completed tasks each. The cached encodings of these tasks take
-/// several times as much memory.
+/// several times as much memory. Beyond the limit, the framework with the largest history loses its
+/// oldest tasks.
 const HISTORY_BYTES_MAX: usize = 64 << 20;
 
 impl Default for HistoryLimits {

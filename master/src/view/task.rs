@@ -1,5 +1,8 @@
 //! A task's entry in the view. The task is stored as encoded protobuf, which takes a tenth of the
 //! memory of the decoded task.
+//!
+//! The registry records which tasks exist, but not their names or states. A new leader therefore
+//! shows a task only after its agent has reconnected or has been marked unreachable.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;

@@ -36,7 +36,7 @@ const BATCH_EVENTS: usize = 4096;
 /// keep up with that many events anyway.
 const UNJOINED_EVENTS_MAX: usize = 8;
 /// Size in bytes of the buffer that keeps published events for subscribers that have not read them
-/// yet. All subscribers share it.
+/// yet. All subscribers share it. The stream of a subscriber that falls further behind ends.
 ///
 /// If some subscribers use JSON and some use protobuf, both encodings of an event count.
 const KEPT_BYTES: usize = 64 * 1024 * 1024;

@@ -12,6 +12,8 @@ pub use instances::{CANDIDATES_MAX, INSTANCES_MAX};
 pub(crate) use published::{list, publish};
 pub use zones::{ZoneOwner, Zones};
 
-/// Maximum number of addresses, and of ports, of one instance. Each pair becomes an SRV record.
+/// Maximum number of addresses of one instance. Each pair of an address and a port becomes an SRV
+/// record.
 const ADDRESSES_MAX: usize = 16;
+/// Maximum number of ports of one instance.
 const PORTS_MAX: usize = 32;

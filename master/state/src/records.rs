@@ -18,7 +18,9 @@ use crate::keys;
 
 /// Maximum size of one principal's records: 26 KiB for each of 10,000 apps.
 const PRINCIPAL_BYTES_MAX: usize = 256 << 20;
-/// Maximum size of all records: half of the largest snapshot that a master accepts.
+/// Maximum size of the records of all principals. Beyond a limit on size, a write that adds data
+/// gets 413. Cluster names have limits of the same sizes, and count separately: about 1.5 KiB for
+/// each instance of an app.
 const TOTAL_BYTES_MAX: usize = 512 << 20;
 /// Part of the total that only principals with at most [`SMALL_PRINCIPAL_BYTES`] may use, so that
 /// two large principals cannot stop all other schedulers.
@@ -31,7 +33,8 @@ const RECORD_OVERHEAD_BYTES: usize = 256;
 const LEASES_MAX: usize = 1024;
 /// Maximum size of an atomic change. The rest of a command is for its framing.
 const COMMIT_BYTES_MAX: usize = COMMAND_BYTES_MAX - 64;
-/// Size of each [`Allowance`] of one principal. The store keeps only a little space in reserve.
+/// Size of each [`Allowance`] of one principal for writes while the master's disk is full. Further
+/// writes get 503, because the store keeps only a little space in reserve.
 const FULL_DISK_BYTES_MAX: usize = 256 << 10;
 /// Size at which a page of a list ends, so that one call cannot delay other calls for long.
 const PAGE_BYTES: usize = 1 << 20;

@@ -12,7 +12,8 @@ use crate::viewer::Viewer;
 
 /// One hour of samples. Longer histories belong in Prometheus.
 const SAMPLES_MAX: usize = 360;
-/// Maximum number of roles in a sample. The history then takes up to 14 MiB.
+/// Maximum number of roles in a sample. The history then takes up to 14 MiB. Only users who may
+/// view everything get a sample with more roles.
 const ROLES_MAX: usize = 1000;
 
 /// The samples of one term, oldest first. Cheap to clone.

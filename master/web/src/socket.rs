@@ -31,11 +31,14 @@ use crate::query::Query;
 /// The path at which the page opens its WebSocket.
 pub const SOCKET_PATH: &str = "/ui/api/socket";
 
-/// Maximum number of open requests: enough to follow both outputs of a hundred tasks.
+/// Maximum number of a tab's open requests: enough to follow both outputs of a hundred tasks. A
+/// further request gets 429.
 const REQUESTS_MAX: usize = 256;
-/// Maximum size of a request. The largest requests are app definitions and maintenance schedules.
+/// Maximum size of a request. The largest requests are app definitions and maintenance schedules. A
+/// larger request closes the socket.
 const REQUEST_BYTES_MAX: usize = 256 << 10;
-/// Maximum rate of a tab's messages. Scrolling sends up to two messages for each frame.
+/// Maximum rate of a tab's messages. Scrolling sends up to two messages for each frame. A higher
+/// rate closes the socket.
 const MESSAGE_RATE: Rate =
     Rate { per_second: NonZeroU64::new(500).expect("not zero"), burst: 2000 };
 /// Parsed JSON takes up to this many times the memory of its text.

@@ -4,6 +4,10 @@
 //! `mezzo-router` forwards the traffic. This crate gives it sockets, routes and certificates. No
 //! request depends on a master or a scheduler, except the request for an unknown ACME challenge.
 //!
+//! In a cluster that authenticates callers, a router's principal must begin with `router/`, and
+//! needs no rule in the ACLs. The scheduler sends the keys of certificates only over TLS or on
+//! loopback.
+//!
 //! | Module | Contents |
 //! |---|---|
 //! | `flags`, `server` | `mezzo router`: settings, identity and watchdog |

@@ -1,4 +1,7 @@
 //! The public ports: those for HTTP and HTTPS, and one port for each TCP route.
+//!
+//! If another program has the port of a TCP route, the router tries again each second, and so takes
+//! the port when that program restarts. To give the port back, remove the route.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

@@ -1,4 +1,9 @@
 //! The endpoints stream: server-sent events with the routes and backends of apps.
+//!
+//! The stream begins with all apps and the event `synced`. Each later event replaces or removes one
+//! app. When the stream ends, a client keeps its table, reconnects, and replaces the table at
+//! `synced`. It may ignore unknown types of events. Suspects are not `ready`, but may still serve,
+//! so a client should check them itself.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -8,6 +8,13 @@
 //! | `reader_methods`, `writer_methods` | the native methods of `Log.Reader` and `Log.Writer` |
 //! | `values` | positions, timeouts and exceptions in Java |
 //! | `error` | the errors |
+//!
+//! The keys are in the namespace `mesos-log`. Calls continue across a failover of the masters, and
+//! append each entry once. Without a znode and without `MEZZO_LOG_NAME`, the set of replicas must
+//! be empty, and each path gets a log of its own.
+//!
+//! The constructor throws a `RuntimeException` if the path has a log of libmesos, if the masters
+//! have lost the recorded log, or if no leader answers within 20 s.
 
 mod directory;
 mod error;

@@ -1,5 +1,14 @@
 //! The native methods of `MesosSchedulerDriver`. Overloaded methods are exported with their
 //! signatures.
+//!
+//! - A launch without a master gives `TASK_LOST`, or `TASK_DROPPED` with `PARTITION_AWARE`.
+//! - If the master refuses a launch or other operations, the driver declines the offers, and
+//!   reports the tasks as failed.
+//! - The driver aborts and calls `error` if the master refuses the framework, or if another
+//!   scheduler has taken it over. It also aborts if a callback throws an exception.
+//! - A null argument, or `acknowledgeStatusUpdate` with implicit acknowledgements, throws a
+//!   `RuntimeException`.
+//! - Unlike with libmesos, an aborted scheduler holds its offers until it calls `stop` or exits.
 
 mod sender;
 mod settings;

@@ -3,6 +3,8 @@
 //! After a failover, the master does not report a task's state until the task's agent has
 //! reregistered. The SDK therefore repeats the request, with backoff, for the tasks that have no
 //! update yet.
+//!
+//! The delay grows from 2 s to 60 s.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

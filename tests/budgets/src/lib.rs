@@ -1,7 +1,7 @@
 //! Compares the counted costs of operations with their budgets in `budgets.txt`.
 //!
 //! A test collects the [`Counts`] of an [`Operation`], and removes their noise with a [`Floor`].
-//! `docs/development/costs.md` describes the counts, and how to record new budgets.
+//! `docs/develop/testing.md` describes the counts, and how to record new budgets.
 
 mod budgets;
 mod counts;

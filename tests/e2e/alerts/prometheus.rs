@@ -1,4 +1,4 @@
-//! Prometheus watches a joined cluster, set up as in `docs/operations/alerts.md`.
+//! Prometheus watches a joined cluster, set up as in `docs/operate/monitoring.md`.
 
 use std::collections::BTreeMap;
 

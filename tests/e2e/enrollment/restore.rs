@@ -9,7 +9,7 @@ use mezzo_tests_harness::{JoinedCluster, eventually, retry};
 use super::lockout::REMOVED;
 use super::{ADMIN, Curl, assert_contains, deploy, directory, url};
 
-/// Follows `docs/operations/disaster-recovery.md`. The archive of keys is older than all users, so
+/// Follows `docs/operate/restore.md`. The archive of keys is older than all users, so
 /// only the surviving agent knows of the removals.
 #[test]
 fn restore_from_the_archive_of_keys_readmits_no_one() -> Result<()> {

@@ -1,4 +1,23 @@
 //! The package `cassandra`, with cassandra-driver as the client.
+//!
+//! Untested are upgrades, a ring across two clusters, and the plan `resume`, which checks a joining
+//! node every five minutes and continues a failed join.
+//!
+//! # Behaviour of the package
+//! - A node stops only if every other node sees all remaining nodes as up and normal, and the nodes
+//!   agree on the schema. A replacement waits if a keyspace has only one replica.
+//! - A node that crashes during its removal joins again, and repeats the decommission. If it had
+//!   already left, it lacks the latest writes until a repair.
+//! - A node's rack is the attribute `rack` of its first agent, also after a replacement. The oldest
+//!   three nodes are the seeds.
+//! - In the service that creates the ring, `cassandra` has the superuser's password. A higher
+//!   `credentials_validity` delays a new password by that time.
+//! - Each data center has its own superuser, password, certificate and ports. `replicate` gives a
+//!   keyspace as many replicas as it has elsewhere, at most one per node; `keyspaces` limits it.
+//! - While a data center is cut off, both sides keep their logins, `LOCAL_QUORUM`, restarts and
+//!   password changes. Repairs wait, and changes of roles with CQL fail.
+//! - With a wrong `gossip_secret`, a node reports "Unable to gossip with any peers".
+//! - A certificate needs an RSA or ECDSA key. `runtime=host` needs JDK 17 and `openssl`.
 
 mod suite {
     use std::path::{Path, PathBuf};

@@ -1,4 +1,20 @@
 //! The package `elasticsearch`, with Elastic's Python client.
+//!
+//! The suite runs `integ-test-zip` on loopback, and writes with `wait_for_active_shards=2`.
+//! Untested are upgrades, network partitions, racks, power loss and large amounts of data.
+//!
+//! # Behaviour of the package
+//! - A node stops only if all other nodes are in the cluster, and each of its replicated shards has
+//!   another active copy. A single node can always restart.
+//! - A replacement also needs two other nodes, and no shard without replicas. A removal needs
+//!   enough nodes for the replicas of each index. A dead node can go once every shard has an active
+//!   copy.
+//! - Checks and hooks log in as `mezzo`. They do not verify the certificate, so an expired
+//!   certificate does not block its renewal.
+//! - A change of the password begins only when all nodes answer.
+//! - If `vm.max_map_count` is below 262144, the package turns memory-mapped indices off.
+//! - `runtime=host` needs Java 17, `curl` and `openssl`. Its minimal distribution lacks Painless,
+//!   reindexing, most analyzers and the API for further users, and answers `GET /` with 405.
 
 use std::path::Path;
 use std::process::Command;

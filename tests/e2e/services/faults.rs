@@ -1,5 +1,9 @@
 //! The faults that every system must survive. `kind` is a node type. Writes must resume after each
 //! fault.
+//!
+//! The suites run the real servers on five agents, with `runtime=host`. The packages' default
+//! images are untested: a small deployment runs in an image that is built from Debian's packages
+//! instead. The Java systems run from Maven artifacts, on Debian's JDK 17.
 
 use anyhow::{Context, Result, ensure};
 use mezzo_tests_harness::ServiceTestbed;

@@ -1,4 +1,15 @@
 //! The package `hdfs`, with hdfs-native as the client.
+//!
+//! The suite checks closed files. Untested are power loss, and moves of blocks by the balancer.
+//!
+//! # Behaviour of the package
+//! - A `journalnode` stops only if all its peers have written a new segment. With `journalnodes=1`,
+//!   its restart can stop the active `namenode`.
+//! - A `namenode` stops only if its peer has left safe mode, and has taken over.
+//! - A `datanode` stops only if all its peers are ready, and no block is missing or down to its
+//!   last copy. Except in a drain, it also enters the maintenance state.
+//! - A task of another package with `software: PARAMETER` can call `hdfs_dfs "$USES/PARAMETER" -put
+//!   FILE /PATH`.
 
 mod suite {
     use std::path::Path;

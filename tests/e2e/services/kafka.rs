@@ -1,4 +1,22 @@
 //! The package `kafka`, with confluent-kafka as the client.
+//!
+//! Untested are upgrades, power loss and large amounts of data.
+//!
+//! # Behaviour of the package
+//! - A broker stops only if each of its partitions keeps `min.insync.replicas`. A partition without
+//!   a spare replica needs all its other replicas in sync, and rejects writes during the stop.
+//! - A replacement also needs each partition in sync on another broker. A removal needs enough
+//!   brokers for each replication factor, and must fill no volume beyond 90%.
+//! - A controller stops only if a majority remains in sync. A single controller can restart, but
+//!   cannot be replaced or drained.
+//! - After a start, the plan waits until the broker has caught up, and makes it the leader of its
+//!   partitions again.
+//! - A rebalance puts each partition into as many racks as possible. It then evens out the numbers
+//!   of replicas and leaders, regardless of their sizes.
+//! - Scaling removes the broker with the highest id, once the data would have fit on the other
+//!   brokers at three quarters of `autoscale_percent` for `autoscale_delay`. Any change of the
+//!   brokers restarts that time. The first broker's output `spare_broker` says why none is removed.
+//! - Clients from before TLS can continue unencrypted on the port `peer` until they restart.
 
 use std::collections::BTreeSet;
 use std::fs::{self, Permissions};

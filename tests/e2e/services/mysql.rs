@@ -1,4 +1,18 @@
 //! The package `mysql`, with PyMySQL as the client.
+//!
+//! The suite runs 8.4.2 from conda-forge, and no upgrades.
+//!
+//! # Behaviour of the package
+//! - A member stops only if all other servers are online. The primary hands its role over first. A
+//!   single server needs a minute to stop while clients write.
+//! - A new server replays a peer's binary logs. If logs are missing, it clones the peer and
+//!   restarts once.
+//! - Without a majority, the plan `recover` waits for all servers, and starts the group on a server
+//!   that has all transactions.
+//! - Servers encrypt their traffic with self-signed certificates, which they do not verify.
+//! - restic uploads backups to `PREFIX/_mysql/NAME`. Agents download it only for x86-64; other
+//!   machines need it in `path`. A restore checks the files and the GTID set, and starts a new
+//!   group.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

@@ -34,7 +34,7 @@ fn volume_count(cluster: &ServiceCluster) -> usize {
     cluster.agent_directories().flat_map(volumes).flatten().count()
 }
 
-/// Follows `docs/services/write-a-package.md`, and then deletes the service in both ways.
+/// Follows `docs/databases/packages.md`, and then deletes the service in both ways.
 #[test]
 fn example_keeps_its_data_until_asked() -> Result<()> {
     let cluster = start()?;

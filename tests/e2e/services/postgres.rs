@@ -1,4 +1,27 @@
 //! The package `postgres` on a joined cluster, with psycopg as the client.
+//!
+//! The suite runs the package's own software from a local mirror, in a stand-in for
+//! `debian:trixie-slim`. The official image and the downloads from `snapshot.debian.org` are
+//! untested.
+//!
+//! # Behaviour of the package
+//! - A working server stops only if another server has a copy, all other servers are the primary or
+//!   follow it, and etcd has a majority. A member of etcd stops only if both other members are part
+//!   of a majority. Scaling from or to one server restarts the primary once.
+//! - Replicas refuse the user `app`, so that a pool never keeps a connection that cannot write.
+//! - Servers and hooks do not verify each other's certificates, but log in with channel binding, so
+//!   an impostor learns no password. A user's certificate therefore needs a signature with RSA or
+//!   ECDSA.
+//! - etcd and Patroni's API require client certificates, because a writer to either can run
+//!   commands on the servers. All nodes derive the authority's key from `peer_password`.
+//! - `memory` decides `shared_buffers` and `effective_cache_size`, and `disk` the limits of the
+//!   WAL. A value in `settings` cannot contain a semicolon. The compiler for queries is not
+//!   included.
+//! - With several servers, Patroni controls `listen_addresses`, `port`, `hot_standby`,
+//!   `wal_log_hints` and `synchronous_standby_names`. Its timeout of one second for DNS also
+//!   applies to subscriptions and foreign servers, which can use `hostaddr` instead.
+//! - A replica must not have lower limits than its primary. So the plan `lower-limits` restarts
+//!   each server once more, the primary first.
 
 use std::path::Path;
 use std::process::Command;

@@ -1,4 +1,11 @@
 //! The package `yarn`, with a client of its REST API.
+//!
+//! The suite checks accepted jobs. Untested are faults of HDFS and of its ensemble, the replacement
+//! of a `nodemanager`, reaching `decommission_timeout`, and jobs that run during a fault.
+//!
+//! A `resourcemanager` stops only if its peer is active or standby. A `nodemanager` offers its
+//! `cpus` and `mem`, minus its own needs. `settings` sets properties of `yarn-site.xml` and
+//! `capacity-scheduler.xml`.
 
 mod suite {
     use std::path::Path;

@@ -78,7 +78,7 @@ impl Machines {
         Ok(())
     }
 
-    /// Follows `docs/operations/disaster-recovery.md`: restores the first master, and joins the
+    /// Follows `docs/operate/restore.md`: restores the first master, and joins the
     /// other masters again.
     pub(super) fn restore_masters(&mut self, backup: &Path) -> Result<()> {
         let first = &mut self.cluster.first;

@@ -3,6 +3,13 @@
 //! A target panics if a property is violated; rejecting the input is fine. `cargo fuzz` runs the
 //! targets for hours (`libfuzzer/`). The test `fuzz` runs them for a minute in every test run and
 //! also limits the memory used per input.
+//!
+//! The default tests run each target on its samples and 300 mutations, and the suite `seeds` on
+//! 2,000. The target `launches` takes definitions of apps, pods and services through the schedulers
+//! to their launches, within a fixed amount of memory.
+//!
+//! For a new parser, add a target function with sample inputs, which the fuzzer mutates. List it in
+//! `TARGETS`, and add an entry point in `libfuzzer/fuzz_targets`.
 
 mod agent;
 mod apps;

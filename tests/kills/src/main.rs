@@ -7,6 +7,31 @@
 //!
 //! The load of tasks and its checks come from `mezzo-tests-load`. Its framework process is killed
 //! and restarted too.
+//!
+//! # How each process recovers
+//! - Master: the next leader continues from the stored registry. Agents reregister, report their
+//!   tasks, and resend unacknowledged updates. A launch that the master had not stored is lost, and
+//!   a reconciliation then answers `TASK_UNKNOWN` or `TASK_LOST`.
+//! - Agent: the launcher remains the parent of the tasks, and completes pending launches. The new
+//!   agent compares its records with the launcher's list, the cgroups and the exit status files. A
+//!   custom executor must resubscribe in time.
+//! - Launcher: the agent watches each init process with a pidfd, and reads its exit status file.
+//!   The next launch starts a new launcher. A launch without a trace ends in `TASK_FAILED` with
+//!   `REASON_CONTAINER_LAUNCH_FAILED`, because `TASK_DROPPED` would promise that the command never
+//!   ran.
+//! - Zygote: the launcher forks the next container itself, and starts a new zygote.
+//! - Init process: the kernel kills the container, and the task gets `TASK_FAILED` with signal 9.
+//! - Framework: its tasks run until the failover timeout. It subscribes with its previous id, gets
+//!   unacknowledged updates again, and reconciles its unanswered calls.
+//!
+//! After a task's end, its processes, cgroups, mounts and runtime files must be gone. The sandbox
+//! and the volumes remain, as do files that the task wrote elsewhere on the host.
+//!
+//! # The load
+//! The framework keeps sixteen tasks active. A quarter of them run in pods, and every second group
+//! joins a running pod. Each step of the schedule kills one to five processes, or crashes a daemon
+//! at a fault point. The test fails if a fault point is never reached, or if no nested container
+//! has outlived a kill of the agent.
 
 mod nested;
 mod schedule;

@@ -10,6 +10,20 @@
 //!
 //! Hosts are network namespaces (`mezzo_tests_harness::Network`). The load and its checks come from
 //! `mezzo-tests-load`.
+//!
+//! # Expected behaviour
+//! The cluster is available while two masters can reach each other and their clients. There are
+//! three exceptions: the leader's disk is slow or full, the leader's link keeps going down and up,
+//! or the followers can reach the leader but clients cannot.
+//!
+//! Followers replace a dead leader at once, because its connections break and new ones are refused.
+//! They replace a leader that hangs, or whose disk completes no writes, after one to two seconds. A
+//! request to that leader gets no answer. Clients do not notice the failure or return of a
+//! follower.
+//!
+//! After each outage, all masters and agents must agree on one leader, and tasks must again run to
+//! completion. At the end, the history of four clients must be linearizable, no term may have had
+//! two leaders, and the masters' stores must be equal record by record.
 
 mod masters;
 mod partition;

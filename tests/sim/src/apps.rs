@@ -18,6 +18,19 @@
 //! A run deploys every [`Feature`], and injects the faults of tier 1 while users try all
 //! [`ACTIONS`]. It then makes a few more changes, one at a time and without faults, and checks the
 //! outcome of each change. Every fifth seed runs the scenario of `false_alarms` instead.
+//!
+//! In most runs, a preemptible app fills the agents. In half of the runs, another framework
+//! collects offers and never answers, and half of the runs end with roles that compete. The rules
+//! for a calm cluster must hold within five virtual minutes of each change. To save time, master
+//! and schedulers run `check_invariants` only after every sixteenth input.
+//!
+//! The default tests run seeds until each action has been accepted and each feature has had an
+//! effect. So a new entry of `Feature` or `ACTIONS` is required too.
+//!
+//! Only CPUs are scarce here. The tier has no permissions, certificates, DNS, cluster network, pods
+//! of apps, or read-only schedulers on a full disk. Models supply the routers' load and the
+//! versions of secrets. A property test covers the network after a restore instead:
+//! `agent/src/cluster_network/recovery/tests/properties.rs`.
 
 mod app_api;
 mod capacity;

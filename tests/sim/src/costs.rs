@@ -1,8 +1,12 @@
-//! The exact costs of operations in the cores (`docs/development/costs.md`).
+//! The exact costs of operations in the cores (`docs/develop/testing.md`).
 //!
 //! - `cluster`: the cores of a master, the app scheduler and many agents
 //! - `meter`: counts the work of a core
 //! - `suite`: counts instructions with Valgrind, in the suite `costs`
+//!
+//! Each operation runs among 100 and among 5,000 agents, and no count may grow by more than 10 %.
+//! Recording a budget does not lift this rule. The instructions that Valgrind counts show loops of
+//! about 170 instructions per agent or more.
 
 mod cluster;
 mod meter;

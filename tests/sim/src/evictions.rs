@@ -1,4 +1,8 @@
 //! Lending and preemption, which a third of the runs use.
+//!
+//! The agents then lend resources and report random CPU use, and one role preempts another role by
+//! priority. That role has a minimum offer size, or states a demand for which the master also
+//! rescinds unused offers.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

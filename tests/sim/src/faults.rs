@@ -1,5 +1,12 @@
 //! Fault injection. Each seed chooses its own mix, so some runs have many faults of a few kinds and
 //! other runs have a few of every kind.
+//!
+//! - The master crashes, or loses its leadership without noticing. The log stalls, and disks fill
+//!   up.
+//! - Agents crash, lose power, lose their disk, restart with more resources, or leave the cluster.
+//!   Containers exceed their limits, or their cleanup is slow.
+//! - Connections break in one or both directions. Frameworks crash or are partitioned.
+//! - Operators kill tasks, remove frameworks, and mark agents as gone. Some of those agents return.
 
 use mezzo_agent_container::CommandExit;
 use mezzo_agent_core::Input;

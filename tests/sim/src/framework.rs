@@ -2,6 +2,8 @@
 //! `Profile::Lying`, which sends invalid calls, follow Mesos' rules: they acknowledge every update
 //! and never reuse a task id. They reconcile after each subscription, periodically, and implicitly
 //! at the end of the run.
+//!
+//! Half of the subscriptions have the capability `COMPACT_UPDATES`, and acknowledge in batches.
 
 mod actions;
 mod direct;

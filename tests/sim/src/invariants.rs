@@ -3,6 +3,12 @@
 //! Each checker observes the events of a run (`Fact`) and keeps its own state, so it does not have
 //! to trust the state machines of master and agent. In addition, each state machine's own
 //! `check_invariants` runs after every input.
+//!
+//! To add an invariant, implement `Invariant` in a new file, list it in `Monitor::default`, and add
+//! a deliberate bug that violates it. A new event is a variant of `Fact`.
+//!
+//! The simulation has no plugins. The end-to-end tests `plugins::failures` and `plugins::kills`
+//! check `plugins-applied`, and `tasks-survive-restarts` for plugins.
 
 mod attempt_alone;
 mod bounded;

@@ -24,7 +24,7 @@
 //! | `trace` | The event trace of a run |
 //! | `costs` | Tests that count the work of the cores |
 //!
-//! `docs/development/simulation.md` explains how to run, replay and extend the simulation.
+//! `docs/develop/testing.md` explains how to run, replay and extend the simulation.
 
 mod agent;
 #[expect(dead_code, reason = "simulated disks never stay full, so no effect is released early")]

@@ -15,6 +15,13 @@
 //! | `faults` | Fault injection |
 //! | `monitor`, `invariants` | The invariant checkers, one file each |
 //! | `scenarios` | Scripted tests without random faults |
+//!
+//! A group has one, three or five masters. Their clocks run up to ten times too slow or three times
+//! too fast. Operators add, promote and remove masters, and transfer the leadership. The logs are
+//! short, so a master that was away must catch up from a snapshot.
+//!
+//! Disks fail, fill up and stall, and a power loss drops some unsynced writes. To check that model,
+//! a test runs one seed on simulated disks and on RocksDB, and compares the traces.
 
 mod clients;
 mod disk;

@@ -1,4 +1,7 @@
 //! One run: a phase with faults, then a fault-free phase in which the cluster must converge.
+//!
+//! Within a virtual hour of the last fault, each task's final status must reach its framework,
+//! masters and agents must have cleaned up, and all resources must be offered again.
 
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};

@@ -1,4 +1,7 @@
 //! False suspicions, which stand in for a failure detector that is always wrong.
+//!
+//! `suspicion-invisible`: tier 1, whose frameworks lack the capability `AGENT_CONDITIONS`, gives
+//! the same trace with and without suspicions.
 
 use mezzo_master_core::{Input, Suspicion};
 use mezzo_proto::v1::agent_condition::suspicion::Cause;

@@ -1,8 +1,22 @@
-//! Keeps `web/src/generated` equal to the Rust types that the page sends and reads
-//! (`docs/internals/web.md`).
+//! Keeps `web/src/generated` equal to the Rust types that the page sends and reads.
 //!
 //! The types derive [`TS`] only in the unit tests of their crates, so the product does not depend
 //! on ts-rs.
+//!
+//! After a change of such a type, run these commands and commit the result:
+//!
+//! ```text
+//! MEZZO_RECORD=1 cargo xtask test typescript::
+//! cargo xtask build-web
+//! ```
+//!
+//! Give a new type `#[cfg_attr(test, derive(ts_rs::TS))]`, and list it in its crate's
+//! `typescript.rs` unless a listed type contains it. Mark the fields that the JSON can omit:
+//! `ts(optional_fields)` covers every `Option` of a struct, and `ts(as = "Option<_>", optional)`
+//! one other field.
+//!
+//! The page declares the messages of `proto/` and a few keys of Marathon's API by hand, because
+//! their names never change.
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -8,8 +8,8 @@ use mezzo_agent_accounting::{Access, Device, Devices, Flow, Grant, PortPolicy, U
 use crate::fixture::{Fixture, eventually, expect_success, ports, python, time_scale};
 
 /// The CPU times from eBPF and from the cgroup controller must agree within 1 %. Steal time in a
-/// virtual machine can spoil a measurement (docs/internals/ebpf.md), so the test retries; a
-/// systematic error fails every attempt.
+/// virtual machine can spoil a measurement, so the test retries; a systematic error fails every
+/// attempt.
 #[test]
 fn processor_time_agrees_with_the_controller() {
     const ATTEMPTS: usize = 40;

@@ -1,4 +1,8 @@
 //! Limits on block I/O: `io.max` on cgroup v2, and `blkio.throttle.*` on v1.
+//!
+//! Each limit applies separately to each disk that the machine has when the container starts. Reads
+//! from the page cache are not limited. On cgroup v1, the kernel limits only direct writes and the
+//! writes of `fsync`.
 
 use std::fs;
 use std::path::Path;

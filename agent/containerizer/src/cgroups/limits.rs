@@ -215,7 +215,8 @@ pub(super) fn set_pids(
 }
 
 /// Share of the machine's process limit, in eighths, that all containers together may use. The rest
-/// is left to the system, so that an administrator can still log in and kill the tasks.
+/// is left to the system, so that an administrator can still log in and kill the tasks. To allow
+/// more processes, raise `kernel.pid_max` and restart the agent.
 const TASKS_EIGHTHS: u64 = 7;
 
 /// Returns the limit on the processes and threads of all containers together. It is a fraction of

@@ -4,6 +4,9 @@
 //! use up that root's share of the CPU, and so delay the regular containers. The root exists in the
 //! hierarchy of the CPU controller and in the v2 tree; in the other hierarchies, revocable
 //! containers are below the agent's root.
+//!
+//! The root has `cpu.idle=1`, or the lowest weight before Linux 5.15. On cgroup v2, its containers
+//! may together use a sixteenth of the host's process ids.
 
 use std::path::Path;
 use std::time::Duration;

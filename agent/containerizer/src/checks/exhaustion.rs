@@ -1,4 +1,8 @@
 //! Keeps a task from failing its health check because other tasks have used up a shared resource.
+//!
+//! Such a failure neither counts nor resets the count of failures. The resources are the shared
+//! process limit, unless the task has reached its own limit, and the ephemeral ports of a task on
+//! the machine's network.
 
 use std::sync::Arc;
 

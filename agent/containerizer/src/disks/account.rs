@@ -1,4 +1,8 @@
 //! The disk usage and the limit of one container.
+//!
+//! An executor and its tasks share one limit: the highest sum of their `disk` so far. Hard links
+//! count once, but each reflink copy counts in full. Images and the fetcher's cache do not count,
+//! because containers share them. Without quotas, `fallocate` can take all free space at once.
 
 use std::cell::LazyCell;
 use std::collections::BTreeMap;

@@ -3,6 +3,9 @@
 //!
 //! A container without a marker was started by a release without disk isolation, and is never ended
 //! for its usage.
+//!
+//! The same holds for a container that has survived a restart of the agent on a file system without
+//! extended attributes, such as NFS.
 
 use std::fs::File;
 use std::io;

@@ -10,7 +10,8 @@ use mezzo_limits::Budget;
 use mezzo_types::top_level_role;
 use parking_lot::Mutex;
 
-/// Overdraft of one team. It covers a fast disk for the 15 seconds that a growth can lag.
+/// Maximum overdraft of all volumes of one top-level role on an agent. It covers a fast disk for
+/// the 15 seconds that a growth can lag. Beyond it, a volume counts as full.
 const OVERDRAFT_BYTES_MAX: u64 = 10 << 30;
 /// The overdraft is at most a tenth of the file system.
 const DISK_DIVISOR: u64 = 10;

@@ -14,7 +14,7 @@ use super::breach::describe_excess;
 /// Amount that a container may add to a full volume, for example for a lock file.
 pub(super) const CLEANUP_ROOM: Usage = Usage { bytes: 1 << 20, inodes: 64 };
 /// Number of containers that may overfill a volume in a row: the original writer, and two failed
-/// attempts to clean up.
+/// attempts to clean up. After that, launches that can write to the volume fail.
 const OVERFILLS_MAX: usize = 3;
 
 /// Identifies the command line of a task.

@@ -3,6 +3,8 @@
 //! Hooks are never executed: they would run as root of the host on the files of an untrusted image.
 //! The two hooks of NVIDIA that libraries depend on, `create-symlinks` and `update-ldcache`, are
 //! replaced by links.
+//!
+//! So `ldconfig -p` does not list the libraries. `additionalGids` is ignored.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;

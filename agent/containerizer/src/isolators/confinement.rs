@@ -1,5 +1,19 @@
 //! `confinement`: drops capabilities, makes kernel settings read-only, and hides the files of the
 //! agent and of other containers.
+//!
+//! Frameworks cannot opt out. The isolator needs Linux 5.12.
+//!
+//! - `/sys`, the cgroups and the kernel settings in `/proc` are read-only.
+//! - Setuid programs and file capabilities gain no privileges. With `--allow-privilege-escalation`,
+//!   that still holds in sandboxes and volumes.
+//! - The agent's database and keys, `--secrets`, the launcher's socket, and a `--master` file with
+//!   a password are hidden. If an operator replaces a key file, running root tasks can read the new
+//!   file.
+//! - `/run/dbus`, `/run/user` and other mounts of procfs are hidden. `/dev/shm` and `/dev/pts` are
+//!   private, and no task inherits the agent's keyring.
+//! - Neither the agent nor a task can load modules, access I/O ports or `/dev/mem`, set the clock
+//!   or reboot. A launcher that an older agent has started keeps its capabilities until the next
+//!   boot.
 
 use mezzo_types::capability_bit;
 

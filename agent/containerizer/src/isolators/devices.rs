@@ -4,8 +4,8 @@ use mezzo_agent_accounting::Device;
 
 use super::{BoxError, ContainerDemand, IsolationPlan, Isolator};
 
-/// Restricts the devices that a container can use (`docs/internals/ebpf.md`): with eBPF, or else
-/// with the devices controller of cgroup v1.
+/// Restricts the devices that a container can use: with eBPF, or else with the devices controller
+/// of cgroup v1.
 #[derive(Debug)]
 pub struct DevicesIsolator {
     allowed: Vec<Device>,

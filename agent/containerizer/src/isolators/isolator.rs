@@ -30,6 +30,30 @@ pub type Breach = Pin<Box<dyn Future<Output = Result<Limitation, BoxError>> + Se
 /// waits belong in an `.await`, which delays no other container. If the container is destroyed
 /// during `isolate` or `attach`, the future is dropped. The other steps are never cancelled, so
 /// they must bound their own waits.
+///
+/// An error in `prepare`, `isolate` or `attach` fails the task with that message, and its command
+/// never starts. Only `prepare` can add environment variables. It must accept an empty
+/// `ContainerDemand`, with which the agent learns the defaults. `update` may find no process yet.
+/// `cleanup` must find its state by the id or the cgroup alone, because a later start of the agent
+/// has no record of the container.
+///
+/// Isolators run as root. Never follow a symbolic link in a directory that a task can write.
+///
+/// # Add an isolator
+/// Start from `kernel_tests/sample_isolator.rs`, and run its test as root with `cargo xtask test
+/// sample_isolator`. For a single site, write a plugin instead.
+///
+/// 1. Implement this trait in `isolators/NAME.rs`, and declare the module in `isolators.rs`.
+/// 2. In `isolators/selection.rs`, add the name to `Isolators::parse` and `KNOWN`, and the settings
+///    to `IsolationOptions`. If Mesos has such an isolator, accept its name as an alias.
+/// 3. In `kernel_tests/isolators.rs`, test a task that would fail without the isolator. Restart the
+///    containerizer in that test, and check that the task's end leaves nothing behind.
+/// 4. In `agent/src/flags/isolation.rs`, extend the help of `--isolation`, and add the flags.
+/// 5. Tell users in the manual what changes for their tasks.
+///
+/// Changes of mounts, namespaces and cgroups also apply to the commands of health checks. Only the
+/// launcher can set an attribute of the process itself, such as the seccomp filter.
+/// `agent/launcher/src/features.rs` lists the steps for a new attribute.
 #[async_trait]
 pub trait Isolator: fmt::Debug + Send + Sync {
     /// Returns the name that selects this isolator in `--isolation`.

@@ -1,5 +1,22 @@
 //! The `memory` isolator. It sets the cgroup's soft limit to the requested memory, and the hard
 //! limit to the container's memory limit. An OOM kill ends the whole container.
+//!
+//! # Known risks
+//! - A task can use more than its allocation: its limit may exceed its request, every task may use
+//!   32 MB, and an executor may keep the memory of ended tasks. The kernel kills those first.
+//! - `leftover_memory` misses a holder in another role, and a restart of the agent resets its
+//!   count.
+//! - A task can lower its OOM score if the agent lacks `CAP_SYS_RESOURCE`, as it may in a
+//!   container.
+//! - Files in a world-writable tmpfs, such as `/tmp` on Debian 13, outlive their task. Operators
+//!   should mount it with `size=`.
+//! - A task can pin page cache that is charged to another cgroup, with mlock(2) or splice(2).
+//! - No cgroup is charged for some kernel memory, such as unread netlink messages. The kernel then
+//!   kills other tasks.
+//! - On cgroup v1, thousands of TCP connections can exceed the limit for socket buffers.
+//! - A task can keep a child of the launcher from calling exec, and so hold a copy of the
+//!   launcher's memory: the child of its own check with FUSE, or the child of another task of its
+//!   user with SIGSTOP in the host's pid namespace.
 
 use std::sync::{Arc, LazyLock};
 

@@ -1,4 +1,13 @@
 //! `pids`: a limit on processes and threads, so that a fork bomb affects only its own container.
+//!
+//! # Known risks
+//! All tasks together get seven eighths of the process ids. With `kernel.pid_max` at 32768, seven
+//! tasks can use them up. Operators can lower `--pids-limit`, or raise `kernel.pid_max` to 4194304
+//! and restart the agent.
+//!
+//! No isolator limits the resources of a Unix user, such as inotify instances and timers, or the
+//! machine's asynchronous I/O and ephemeral ports. A task can also flood the agent's port, so that
+//! executors cannot subscribe, and give up after `--recovery-timeout`.
 
 use async_trait::async_trait;
 

@@ -4,7 +4,7 @@ use mezzo_agent_accounting::{PortPolicy, PortRule};
 
 use super::{BoxError, ContainerDemand, IsolationPlan, Isolator};
 
-/// Checks the ports that a container binds, with eBPF (`docs/internals/ebpf.md`).
+/// Checks the ports that a container binds, with eBPF.
 #[derive(Debug)]
 pub struct PortsIsolator {
     policy: PortPolicy,

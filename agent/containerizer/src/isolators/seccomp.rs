@@ -1,4 +1,12 @@
 //! `seccomp`: blocks rarely needed system calls that have been used in exploits.
+//!
+//! The default profile blocks new user namespaces, `io_uring`, `userfaultfd`, `bpf`,
+//! `perf_event_open`, the kernel keyring and `AF_VSOCK`. It also blocks all sockets through
+//! `socketcall`, which some 32-bit x86 programs use.
+//!
+//! An operator's profile must allow `close_range` and `execveat`. If a task can change its user but
+//! lacks `CAP_KILL`, `mezzo-init` also needs `capget` and `capset`. If tasks may run as root, the
+//! profile should have the rules of `root.json`.
 
 use std::fs;
 use std::io;

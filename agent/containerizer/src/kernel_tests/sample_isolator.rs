@@ -1,7 +1,8 @@
 //! A sample isolator that acts inside the container: each container gets its own `/var/tmp`, which
 //! is removed with it.
 //!
-//! `docs/checklists/isolator.md` walks through this file.
+//! The trait `Isolator` explains how to add an isolator. The sample is not part of the product, so
+//! its test registers it through `IsolationOptions::additional`.
 
 use std::collections::BTreeSet;
 use std::ffi::OsStr;

@@ -1,4 +1,14 @@
 //! The command line of a command task.
+//!
+//! | Type | `shell` | `value` | The task runs |
+//! |---|---|---|---|
+//! | either | true | set | `/bin/sh -c value`, without the Entrypoint |
+//! | DOCKER | false | any | Entrypoint, `value`, `arguments`; without both: Entrypoint, Cmd |
+//! | MESOS | false | set | `value`, with `arguments` as its whole argument vector |
+//! | MESOS | false | not set | Entrypoint, and `arguments` or else Cmd |
+//!
+//! `mezzo run` and the SDKs use the type DOCKER. Unless the image sets a working directory, that
+//! type starts in `/`, and the type MESOS in the sandbox.
 
 use std::ffi::OsString;
 
@@ -70,7 +80,7 @@ impl CommandLine {
     }
 
     /// Combines the command with the image's Entrypoint and Cmd. The rules are those of Mesos'
-    /// `docker/runtime` isolator and of its Docker containerizer (`docs/reference/containers.md`).
+    /// `docker/runtime` isolator and of its Docker containerizer (`docs/apps/containers.md`).
     pub(crate) fn in_image(
         command: Option<&v1::CommandInfo>,
         request: &ContainerRequest,

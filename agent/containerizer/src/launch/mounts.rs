@@ -1,4 +1,17 @@
 //! Translates the volumes of a container into mounts for the launcher.
+//!
+//! Mezzo differs from Docker in these points:
+//!
+//! - A volume at a path that the image lacks, or with `nocopy`, belongs to the task's user. So does
+//!   a missing host directory, which is also created for `mount`.
+//! - The copy from the image into a named volume omits ACLs, file capabilities and devices.
+//! - A volume of the task covers a `VOLUME` below its target. An anonymous volume is skipped if its
+//!   path is a dangling link, or leads to the sandbox or a directory above it.
+//! - Every agent allows `/etc/localtime` and `/etc/timezone` read-only.
+//! - A tmpfs and `/dev/shm` allow programs by default, and count towards the task's memory.
+//! - A file system that the host mounts below a volume later is visible only in a writable volume.
+//! - Only a privileged container can mount `/`, `/proc`, `/proc/PID` or a directory with a mount of
+//!   procfs, because procfs shows the secrets of other tasks.
 
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;

@@ -1,5 +1,8 @@
 //! Adds a container's network to its launch: the namespace, the host name, environment variables
 //! and `/etc` files.
+//!
+//! In its own namespace, any user can listen on ports below 1024, and use ICMP sockets. A task in
+//! an image cannot open raw sockets, so its `ping` must support ICMP sockets.
 
 use std::fs::{self, Permissions};
 use std::io;

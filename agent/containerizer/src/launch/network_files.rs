@@ -1,4 +1,10 @@
 //! Generates a container's `/etc/hosts`, `/etc/hostname` and `/etc/resolv.conf`.
+//!
+//! `resolv.conf` names the agent, unless the Docker parameter `dns` or a CNI plugin names other
+//! servers. On `host` and `bridge`, the machine's servers follow as a fallback, except in an image
+//! with musl. A bridged task cannot reach a server on the machine's loopback, such as
+//! systemd-resolved. So with `--no-dns` it gets only the host's other resolvers. A running task may
+//! keep its search domains and fallback servers after the host's have changed.
 
 use std::fs;
 use std::net::{IpAddr, Ipv4Addr};

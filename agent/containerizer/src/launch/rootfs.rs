@@ -1,5 +1,9 @@
 //! Specifies the root file system of a container with an image, with the files and devices that it
 //! gets from the host.
+//!
+//! Unlike in Docker, `/`, `/etc` and `/mnt` are always directories of root with the mode 0755, and
+//! `/dev/mqueue` and `/dev/console` are missing. Message queues and terminals work without them. An
+//! image's `LABEL` is not read, because a task's labels steer routing, and an image is untrusted.
 
 use std::path::Path;
 

@@ -17,7 +17,8 @@ use crate::sandbox::{FileOwner, Sandbox};
 use crate::secrets::{MAX_BYTES, Recipient, SecretError, Secrets};
 use crate::volumes::put_link;
 
-/// Maximum total size of a container's secret files.
+/// Maximum total size of a container's secret files and rendered templates. Beyond it, the task
+/// fails.
 const TOTAL_BYTES_MAX: usize = 512 << 10;
 
 /// Failure to provide a container's secret files.

@@ -1,5 +1,9 @@
 //! Applies the namespaces, capabilities and resource limits that a container asks for, within the
 //! agent's policy.
+//!
+//! Without an image, `effective_capabilities` needs the masters' permission for root, and for
+//! another user also `--allow-privileged`. An `rtprio` above 0 needs the permission for root too. A
+//! privileged container has all devices, and neither a user namespace nor a seccomp filter.
 
 use mezzo_agent_container::{Confinement, Namespaces, ProcessSpec, ResourceLimit};
 use mezzo_agent_images::Image;

@@ -1,4 +1,8 @@
 //! Resolves user names, because the launcher accepts only numeric ids.
+//!
+//! The ACL `run_tasks` checks neither the Docker parameter `user` nor the image's `USER`, because
+//! the users of an image have no rights on the machine. Mesos ignores `USER`. In an image, the
+//! files of the machine's users appear to belong to `nobody`.
 
 use std::ffi::CString;
 

@@ -14,7 +14,7 @@ use crate::launch::{LaunchError, launch};
 
 /// Maximum number of characters in the error message of a failed launch. The agent logs the
 /// message, which may quote a name from the task or from an archive. Such a name can be megabytes
-/// long.
+/// long. A longer message loses its middle.
 const MESSAGE_CHARS_MAX: usize = 4096;
 
 impl ContainerTask {

@@ -18,7 +18,7 @@ pub struct Retention {
 
 impl Retention {
     /// Returns the maximum age of a sandbox: `delay · max(0, 1 − headroom − disk_usage)` (Mesos,
-    /// `docs/reference/sandboxes.md`). `disk_usage` ranges from 0 to 1. A non-finite value counts
+    /// `docs/apps/containers.md`). `disk_usage` ranges from 0 to 1. A non-finite value counts
     /// as an empty disk, so a failed measurement deletes nothing early.
     pub fn allowed_age(&self, disk_usage: f64) -> Duration {
         let usage = if disk_usage.is_finite() { disk_usage.clamp(0.0, 1.0) } else { 0.0 };

@@ -6,6 +6,10 @@
 //! A task can delay system calls on its files for hours, for example by keeping the inode lock busy
 //! with large writes. All such calls therefore run on threads of their own, and the work on other
 //! files continues after a timeout.
+//!
+//! So a file can exceed its limit by one second of output. Files are split at block boundaries, not
+//! at line ends. `tail -f` on the machine sees the file shrink. A directory in the place of a
+//! rotated file, such as `stdout.4`, is renamed to `stdout.4.<timestamp>`.
 
 mod output_file;
 

@@ -2,6 +2,17 @@
 //!
 //! `mezzo-init` writes the file, but the task can replace it. Any content gives some time within a
 //! few reads, so a task can falsify only its own times.
+//!
+//! The file is `.log-times`, has at most 4 MiB, and uses the machine's clock with a precision of 1
+//! ms. When it is full, older times are rounded down: to a second for one day, to a minute for two
+//! weeks, to an hour for a year, and then to a day.
+//!
+//! - Lines get the last recorded time if the disk is full, or if the task appends them to `stdout`
+//!   by the file's name.
+//! - If a task truncates a stream, the earlier lines of both streams get the time of its next
+//!   output.
+//! - Writes to both streams that follow each other faster than init reads them may change places.
+//! - After the clock was set back, a search may start at either occurrence of a time.
 
 use std::cell::OnceCell;
 use std::fs::File;

@@ -21,7 +21,8 @@ use crate::updates::{UpdateOwner, limit_nesting};
 /// Maximum number of resent status updates that the agent acknowledges for one SUBSCRIBE call of an
 /// executor. A small update can cause an ACKNOWLEDGED event and a rewrite of the task's checkpoint
 /// record, which can be a thousand times larger. The limit also keeps these events from overflowing
-/// the executor's event queue.
+/// the executor's event queue. At the limit, the stream ends, and the executor resubscribes with
+/// the remaining updates.
 pub const REPLAYED_UPDATES_MAX: usize = 1000;
 
 impl Core {

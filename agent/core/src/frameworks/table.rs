@@ -1,4 +1,7 @@
 //! [`Frameworks`]: the frameworks on this agent, and the memory that their tasks and executors use.
+//!
+//! A new task beyond a limit gets `TASK_DROPPED` with `REASON_CONTAINER_LAUNCH_FAILED`, or
+//! `TASK_LOST` if its framework is not partition-aware.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,7 +29,7 @@ use crate::tasks::Tasks;
 /// (see `FrameworkBudget`).
 const ALL_BYTES_MAX: usize = 192 << 20;
 /// Maximum memory that the agent uses to store the descriptions of one framework's tasks and
-/// executors.
+/// executors. Each role has a share of it.
 const FRAMEWORK_BYTES_MAX: usize = 96 << 20;
 /// Maximum number of tasks and executors on the agent, including ended tasks with unacknowledged
 /// updates. The limit bounds the size of the `Register` message, and the number of status updates

@@ -2,6 +2,15 @@
 //! the registered configuration.
 //!
 //! The rules follow Mesos (`src/slave/compatibility.cpp`).
+//!
+//! After a reboot, no task depends on the old values, so the agent accepts new values and keeps its
+//! id, unlike in Mesos. An agent with persistent volumes never accepts another host name. To rename
+//! such an agent, retire it, or send it SIGUSR1, which keeps its reservations and volumes. Without
+//! volumes, a rebooted machine with another host name joins as a new agent, because its disk may be
+//! a copy.
+//!
+//! If an agent shrinks below the resources of its tasks, only revocable tasks are evicted. The
+//! master offers none of that resource until enough tasks have ended.
 
 use mezzo_proto::storage::v1::ResourcesRecord;
 use mezzo_proto::v1;

@@ -10,6 +10,10 @@
 //!
 //! The operation that is creating volumes counts as waiting. These conditions are checked with
 //! running totals, so the cost of the check does not depend on the length of the queue.
+//!
+//! If the agent restarts or loses its connection, it drops the waiting messages. A waiting
+//! operation then gets `OPERATION_DROPPED`. A waiting task gets `TASK_DROPPED` or `TASK_GONE`, or
+//! `TASK_LOST` if its framework is not partition-aware.
 
 use std::collections::{BTreeMap, BTreeSet};
 

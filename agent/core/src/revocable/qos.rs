@@ -3,6 +3,9 @@
 //! A container's *delay* is the time that it waited for a CPU, divided by the time that it ran. A
 //! high delay alone proves nothing, because processes outside Mezzo cause delays too. So the agent
 //! throttles all borrowers for one interval, and evicts only if that repeatedly halves the delay.
+//!
+//! The throttle limits all borrowers together to 0.01 CPUs. If the CPU controller uses cgroup v1,
+//! the agent freezes them instead. The victim is the busiest borrower.
 
 use std::time::Duration;
 

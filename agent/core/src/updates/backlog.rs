@@ -27,7 +27,8 @@ use crate::role_shares::{RoleShares, TopLevelRole};
 use crate::tasks::{Task, TaskKey, Tasks};
 
 /// Memory limit for the updates of a single framework. It holds about 20,000 typical updates, so an
-/// executor can report for days while its framework is disconnected.
+/// executor can report for days while its framework is disconnected. Each role has a share of it. A
+/// full backlog makes the agent refuse new tasks, and answer non-terminal updates with 503.
 ///
 /// At the limit, the agent still accepts a terminal update, but removes its `message`, `data` and
 /// `labels`.

@@ -5,7 +5,7 @@ use mezzo_proto::v1;
 /// Maximum number of nested `parent` ids in a status's container id. Protobuf decoders limit the
 /// nesting depth. The agent wraps a status in more messages than the executor did, so a status that
 /// the agent could decode might be too deep for the master. Mesos nests containers only one or two
-/// levels deep.
+/// levels deep. The agent replaces a deeper id with that of the executor's container.
 const PARENTS_MAX: usize = 8;
 
 /// Cuts the chain of `parent` ids in the status's container id after [`PARENTS_MAX`] levels. No

@@ -1,4 +1,9 @@
 //! The kept images that only old releases need.
+//!
+//! Before a build or a pull fails, these data give way, in this order and the oldest first: the
+//! steps of the build caches, the unpacked images that no task uses and no definition names, the
+//! built images of old releases, and at last the other idle caches and unused unpacked images.
+//! Volumes never give way. The agent refuses an image that would take space of `--disk-reserve`.
 
 use std::collections::VecDeque;
 use std::time::Instant;

@@ -24,7 +24,8 @@ use crate::reference::Reference;
 use crate::store::{StoreError, delete, list_directory, sync_directory};
 
 /// Maximum number of blobs that the records name together, and for one top-level role. It bounds
-/// the index and the list of images, which a limit on bytes does not.
+/// the index and the list of images, which a limit on bytes does not. A blob counts once for each
+/// image. At the total, only a role below an equal share can add images.
 const BLOBS_MAX: usize = 400_000;
 const BLOBS_PER_ROLE_MAX: usize = 100_000;
 

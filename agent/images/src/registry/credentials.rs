@@ -1,4 +1,12 @@
 //! Credentials in Docker's configuration file.
+//!
+//! A task's credentials are its pull secret, or else the role's login, which is the secret
+//! `registries/HOST`. An image without a host gets the login for `docker.io`, even with
+//! `--docker-registry`. An image that was pulled with either is private, even if the registry
+//! serves it to everyone.
+//!
+//! A container of type DOCKER whose pull has failed also tries a fetched `.docker/config.json`.
+//! That login ends up in the sandbox.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;

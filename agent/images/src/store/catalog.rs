@@ -20,7 +20,9 @@ use crate::reference::Reference;
 /// registry.
 const TAGS_MAX: usize = 64;
 const CREDENTIALS_MAX: usize = 64;
-/// Maximum number of [`Reader`]s to remember per image.
+/// Maximum number of [`Reader`]s to remember per image. These pairs of principal and role can start
+/// a private image while its registry is down. Beyond the limit, the oldest pair needs the registry
+/// again.
 const READERS_MAX: usize = 64;
 
 /// Identifies the credentials that an image pull uses for the registry. A cached private image is

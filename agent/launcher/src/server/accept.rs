@@ -1,4 +1,7 @@
 //! Accepts connections, checks their user and limits their number.
+//!
+//! The socket has mode 0600, and each peer is also checked with `SO_PEERCRED`. Any process of the
+//! launcher's user can make the same requests as the agent.
 
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};

@@ -1,6 +1,14 @@
 //! The cluster network: a second bridge network, with a subnet from the master, a tunnel and
 //! filters by role.
 //!
+//! The two networks are separate, so enabling the cluster network restarts no container. The agent
+//! builds this network as soon as it has a subnet, because tasks on all other networks use stable
+//! addresses too. Other machines see those tasks at the gateway's address.
+//!
+//! Containers get IPv6 addresses from the upper half of `--bridge-subnet-v6`, if that is a /96 or
+//! larger. These serve only mapped ports and outgoing connections, because the tunnel carries only
+//! IPv4.
+//!
 //! - `handle`: the interface for the master's messages.
 //! - `state`, `free_list`, `quarantine`, `roles`, `journal`: the data that outlasts a restart.
 //! - `filters`: the additions to the nftables table, without I/O.

@@ -3,6 +3,10 @@
 //! A link that forwards does so to all other links. So a filter closes the links that did not
 //! forward before. Other programs may come to rely on forwarding, so both the setting and the
 //! filter outlast the bridge network.
+//!
+//! If the host should route, enable forwarding before the agent starts. Otherwise delete
+//! `netns.*.closed` in the runtime directory, and the table `mezzo_transit` of the families `ip`
+//! and `ip6`.
 
 use std::fs;
 use std::io::{self, Write};

@@ -2,6 +2,10 @@
 //!
 //! Creating the link claims the *slot* `N` among the agents of a machine, and with it all names
 //! that start with `mezzoN-`. The link's route shows other programs that the subnet is taken.
+//!
+//! An agent derives the link's MAC address from the path of its work directory. To clean up after
+//! an agent that will never start again, delete the tables `inet mezzoN` and `ip mezzoN`, and the
+//! link. The cluster network also has the link `mezzovxN`.
 
 use std::collections::HashSet;
 use std::io;

@@ -2,7 +2,11 @@
 //!
 //! A flush skips the tables that a socket owns. Such a table ends with the agent, so the original
 //! table exists too. A packet passes both tables, and the second pass changes nothing.
-//! `docs/decisions/0003-routed-bridge-network.md` has the alternatives.
+//! `docs/develop/decisions.md` has the alternatives.
+//!
+//! The copy needs Linux 5.12 and nft 0.9.9. Without the copy, a reload resets connections, and
+//! `mezzo doctor` warns. `nft list table` cannot name the copy, and a ruleset that was saved as
+//! JSON does not load while the agent runs.
 
 use std::io;
 

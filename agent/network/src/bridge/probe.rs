@@ -4,6 +4,11 @@
 //! Docker or a firewall. The probe sends real packets from a namespace on the network, and so
 //! detects any kind of firewall. Only the kernel answers these packets, so a busy agent does not
 //! fail a test.
+//!
+//! The probe uses IPv4 and stays on the machine, so it misses rules that name only an outside
+//! interface. It also passes if only one direction of `mezzo*` is allowed. The file `netns.problem`
+//! in the runtime directory makes a restarted agent keep the problem and the network; delete that
+//! file if the machine no longer needs the network.
 
 use std::io;
 use std::net::{Ipv4Addr, TcpStream, UdpSocket};

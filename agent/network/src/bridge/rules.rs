@@ -2,6 +2,19 @@
 //!
 //! The rules in `rules.nft` are the same for any number of containers, and the program `nft` loads
 //! them once. Port mappings change through netlink.
+//!
+//! - Outgoing connections are masqueraded from the ports 32768 to 65535. Services and offered ports
+//!   belong below that range, because a container could intercept their packets.
+//! - A mapped port answers on 127.0.0.1, but `[::1]` refuses the connection, so that clients of
+//!   `localhost` fall back to IPv4.
+//! - An unused address answers with a TCP reset or "port unreachable". The host's connections to
+//!   its own mapped ports get only the FIN or reset that the container's end causes.
+//! - Port 53 of the gateway leads to a socket of the agent, normally on port 1000. If a firewall
+//!   drops the queries, the table `ip mezzoN` delivers them through the loopback interface.
+//!
+//! After a flush while the agent is down, mappings and filters are missing until the agent starts,
+//! and the tunnel accepts packets from any sender. The kernel still drops forged IPv4 addresses,
+//! unless `net.ipv4.conf.all.rp_filter` is 2.
 
 use std::hash::{BuildHasher, RandomState};
 use std::io;

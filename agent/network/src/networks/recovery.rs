@@ -1,4 +1,10 @@
 //! Resumes the networks of running containers after a restart, and removes all other networks.
+//!
+//! The agent builds its table from the records of the running containers, and replaces the old
+//! table atomically. If no bridged container runs, it removes the bridge network; only then does a
+//! changed `--bridge-subnet` take effect. On the cluster network, new containers wait until the
+//! master has confirmed the subnet, and another subnet takes effect when the last container has
+//! left the old subnet.
 
 use std::collections::HashSet;
 use std::sync::Arc;

@@ -3,6 +3,15 @@
 //! The apps are first defined without instances, so that the scheduler puts the volumes on agents
 //! that suit them. They start once the volumes are restored. Both steps are ordinary requests to
 //! `/apply`, with the caller's permissions.
+//!
+//! - Images keep their digests, because a tag may name another major version by now.
+//! - A version of a secret that the role lacks becomes the latest version.
+//! - An app whose volumes have no snapshot stays stopped. So do all apps after an interruption,
+//!   until the command is repeated.
+//! - Jobs that run only once, routes that the cluster refuses, privileged apps and apps without an
+//!   image are left out.
+//! - A copy has no routes, VIPs, service ports or schedule, and has its own segments. It lacks the
+//!   apps that write to host paths or external volumes.
 
 use std::collections::BTreeSet;
 use std::mem::take;

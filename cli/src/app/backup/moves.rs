@@ -1,4 +1,9 @@
 //! `mezzo app move`, and the moves before a drain.
+//!
+//! A drain begins only after all moves have succeeded; otherwise no task is killed. The command
+//! reactivates a drained agent for the moves, and gives up after three rounds if new sets keep
+//! arriving. After an interruption, the moves with a storage continue, and the other moves are
+//! cancelled.
 
 use hyper::Method;
 use mezzo_apps_model::PathId;

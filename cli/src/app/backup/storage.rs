@@ -2,6 +2,11 @@
 //!
 //! The password and the secret key go from here to the role's secrets on the masters. The scheduler
 //! learns only their versions.
+//!
+//! A generated password waits in a file beside the contexts until the test has passed, so that a
+//! repeated command prints it. With `MEZZO_LOGIN`, the user passes `--password-file`. The storage
+//! uses fixed versions of its secrets, so `mezzo secret set` does not change it. Snapshots are not
+//! copied to a new bucket.
 
 use hyper::Method;
 use mezzo_apps_model::api::PREFIX;

@@ -1,4 +1,12 @@
 //! Runs the task of a build, and has agents keep its image.
+//!
+//! The client is a framework, so a build needs the permissions of `mezzo run -i --image`. If the
+//! agent with the cache makes no offer within 2 s, any agent may build. Without room, the build
+//! fails after 30 s.
+//!
+//! The master kills the task 15 s after it has lost the client. The command fails as soon as the
+//! master suspects the agent. A build whose sources have arrived outlasts a restart of the agent,
+//! and a failover.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -1,4 +1,8 @@
 //! The local files that a build can copy into its image.
+//!
+//! A symbolic link is sent as a link, and hard links become separate files. Sockets, pipes and
+//! devices are left out. From Windows, each file has the mode 0755. A file that is unreadable, or
+//! changes while it is read, fails the build.
 
 use std::fs::{self, Metadata};
 use std::io::{self, Write};

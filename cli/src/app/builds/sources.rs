@@ -1,4 +1,7 @@
 //! A build whose files have been hashed, and the search for its image.
+//!
+//! The hash covers the files, the Dockerfile, the target, the arguments, the labels, the platforms
+//! and the ids of secrets. It omits the base images and the values of secrets.
 
 use std::io;
 use std::sync::Arc;

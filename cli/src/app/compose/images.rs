@@ -1,4 +1,8 @@
 //! The images that a Compose file needs from the cluster's builds.
+//!
+//! In a dry run, a missing image is named `NAME@unbuilt`, and the plan assumes the `VOLUME` and
+//! `HEALTHCHECK` of the service's previous image. A lost image is built again, unless the agent of
+//! the service's volumes is away, because no new instance could start.
 
 use std::collections::BTreeMap;
 

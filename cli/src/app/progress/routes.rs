@@ -1,4 +1,8 @@
 //! The end of `--wait`: the first certificates and connections, and the addresses of the apps.
+//!
+//! The wait for a certificate fails at once if ACME is off or an order fails, and after the third
+//! attempt if the failure is temporary. The wait for connections ends with the service's
+//! `progressDeadline`, and tests no TCP route.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};

@@ -6,6 +6,14 @@
 //!    revokes the keys.
 //! 4. The data is deleted, and finally the keys and settings, which the earlier steps need.
 //!    A master that may have the last copy of the CA's key saves its keys before that.
+//!
+//! Named volumes stay, and tasks of the same role find them after the next join, even in another
+//! cluster. Persistent volumes become ordinary directories, which Mezzo neither offers nor deletes.
+//! `/etc/default` stays, and IP forwarding stays until the next boot.
+//!
+//! With `--force`, an erased master still counts as a voter, and the certificates stay valid, until
+//! `mezzo cluster rm`. An external volume may stay mounted while its next writer starts elsewhere,
+//! so unmount it by hand, or turn the machine off.
 
 use std::path::PathBuf;
 

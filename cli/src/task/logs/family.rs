@@ -14,7 +14,8 @@ use super::connections::{AGENTS_AT_ONCE, CallError, Connections};
 use crate::client::find::{self, QUERIED_AGENTS_MAX, last_status_time};
 use crate::output::failure::warn;
 
-/// Maximum number of ended tasks in one log. Each takes a request, and a page in memory.
+/// Maximum number of ended tasks in one log. Each takes a request, and a page in memory. The oldest
+/// tasks are left out, with a warning.
 const ENDED_TASKS_MAX: usize = 2000;
 
 /// The tasks of one framework whose ids have the prefix, and that `accepts` selects.

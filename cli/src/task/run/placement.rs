@@ -1,4 +1,7 @@
 //! The flags of `mezzo run` that choose agents.
+//!
+//! An agent that lacks a constraint's field meets only `UNLIKE`. Ended instances do not count.
+//! Without a number, `GROUP_BY` puts each instance into the group with the fewest instances.
 
 use mezzo_toolkit::Constraint;
 use mezzo_types::AgentId;

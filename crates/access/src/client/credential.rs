@@ -13,7 +13,7 @@ use crate::local::secret_file::{self, CredentialError, SecretFileError};
 const EXAMPLE: &str = r#"{"principal": "ops", "secret": "…"}"#;
 
 /// Maximum size of a principal and its secret together. It limits the work that a wrong credential
-/// causes.
+/// causes. A larger credential makes its file invalid, and gets 401 in a request.
 const CREDENTIAL_BYTES_MAX: usize = 4096;
 
 /// A principal and its secret.

@@ -1,5 +1,7 @@
 //! Tells the owners of a one-machine cluster from the machine's other users, and from the cluster's
 //! tasks. A task may run as an owner, so only its cgroup gives it away.
+//!
+//! The check needs Linux 5.8 and a mounted cgroup v2. A task reaches only the agent's executor API.
 
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::os::unix::fs::{DirEntryExt, MetadataExt};

@@ -7,6 +7,11 @@
 //! counts as owned only if it has an inode. A socket that is not listed at all may still be local:
 //! with SYN cookies, a server can keep its end of a connection out of the table until the client
 //! has looked.
+//!
+//! With the kernel module `smc`, a local user can pose as root: an SMC connection seems to belong
+//! to root if its listener has closed before the client checks. Certificates prevent that, and so
+//! does `install smc /bin/false` in `/etc/modprobe.d`. A proxy that runs as root also passes for a
+//! master.
 
 use std::io;
 use std::net::SocketAddr;

@@ -3,6 +3,11 @@
 //! An attacker who controls an agent learns everything that the agent's callers send. Callers
 //! therefore send no secret, only a token that no other server accepts. The master signs the token
 //! with a key that only it and this agent know.
+//!
+//! The masters issue such a token to every authenticated caller, so only the agent's ACLs restrict
+//! frameworks and other agents. An agent with `--http-credentials` and without `--jwt-keys` accepts
+//! only the principals in that file. The clocks of masters and agents must agree within the token's
+//! lifetime.
 
 use std::fmt;
 use std::sync::Arc;

@@ -1,5 +1,10 @@
 //! Audit log: one line per operator request with its principal and outcome, under the target
 //! `mezzo::audit`.
+//!
+//! The master also logs subscriptions and teardowns of frameworks, operations, denied launches and
+//! denied registrations; at the level `debug`, every launch. An agent logs denied access to a
+//! sandbox, and changes of the log level. A framework's calls about its own tasks are omitted. A
+//! request that was carried out is always logged.
 
 use std::fmt::Display;
 

@@ -1,4 +1,8 @@
 //! Authentication middleware for a router.
+//!
+//! A wrong secret is rejected even on an endpoint that needs no authentication. A certificate is
+//! checked only when a connection opens, and a token only when a request begins. Masters cannot
+//! authenticate to each other with tokens.
 
 use std::fmt;
 use std::net::IpAddr;

@@ -1,5 +1,5 @@
 //! Tokens that authenticate executors to their agent: JWTs signed with HS256, as in Mesos
-//! (`docs/security/authentication.md` in Mesos' repository).
+//! (`docs/operate/by-hand.md` in Mesos' repository).
 
 use std::fmt;
 

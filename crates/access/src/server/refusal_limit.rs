@@ -7,12 +7,14 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 
 const WINDOW: Duration = Duration::from_secs(60);
-/// Maximum bytes of log text per principal in each time window: about a thousand ordinary lines.
+/// Maximum bytes of log text per principal and minute, without spans: about a thousand ordinary
+/// lines. Further lines are suppressed, and the first refusal after that minute logs their number.
 const BYTES_MAX: usize = 256 << 10;
 /// Approximate size of the fixed parts of a log line: its timestamp, module name and field names.
 const LINE_BYTES: usize = 128;
 /// Maximum number of principals that get their own log rate limit. The number is capped because,
-/// without authentication, a caller can claim any number of principals.
+/// without authentication, a caller can claim any number of principals. All further principals of
+/// that minute share one limit.
 const PRINCIPALS_MAX: usize = 32;
 /// A placeholder principal for callers without a log rate limit of their own: anonymous callers,
 /// and all principals after the first [`PRINCIPALS_MAX`]. These callers share one limit.

@@ -21,7 +21,7 @@ const EXAMPLE: &str = r#"{"keys": [{"kty": "RSA", "kid": "1", "n": "…", "e": "
 const AUDIENCE: &str = "mezzo";
 
 /// Maximum length of a token. Anybody can send a token, and its header is parsed before its
-/// signature is checked.
+/// signature is checked. A longer token gets 401.
 pub(crate) const TOKEN_BYTES_MAX: usize = 16 << 10;
 
 /// Accepted algorithms: HS256 for keys with `kty` oct, RS256 for RSA, ES256 for EC.

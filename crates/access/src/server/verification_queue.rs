@@ -6,6 +6,10 @@
 //! attacker gains nothing by making up names, and a made-up name takes as long to reject as a real
 //! name. Callers with the same secret share a check, so a thousand agents that start together need
 //! one hash.
+//!
+//! A secret that was verified before skips the queue, so the queue protects the CPU, not a weak
+//! secret. Continuous guessing can lock out a principal with a hashed secret that has not
+//! authenticated since the daemon's start.
 
 use std::collections::VecDeque;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -14,7 +18,7 @@ use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 
 /// Maximum number of distinct queued secrets per principal. Legitimate callers use one secret, or
-/// two during rotation.
+/// two during rotation. A request with a further secret gets 429.
 pub(crate) const WAITING_MAX: usize = 16;
 
 /// The queued secrets. `C` is the reply channel of a caller.

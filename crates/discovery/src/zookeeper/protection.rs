@@ -1,5 +1,13 @@
 //! Restricts changes of the masters' path to ZooKeeper clients that know the password, and verifies
 //! that restriction.
+//!
+//! This relies on a ZooKeeper that enforces ACLs and uses SHA-1 digests. Releases before 3.4.14 and
+//! 3.5.5 show the password's hash to every reader, who can then forge a master's znode.
+//!
+//! Only agents without a certificate verify the masters in ZooKeeper; frameworks and the `mezzo`
+//! commands do not. With `--insecure`, write access to the path is root access to the agent. Keep a
+//! URL with a password in a private file (`--master file:///PATH`), and do not give the password to
+//! frameworks.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;

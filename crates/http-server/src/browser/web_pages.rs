@@ -13,6 +13,10 @@
 //!
 //! Other clients send neither `Sec-Fetch-Site` nor `Origin`, so only the `Host` rule applies to
 //! them.
+//!
+//! A page can still test whether a sandbox file exists on an agent without TLS and authentication
+//! that listens beyond loopback; with pop-up windows, also on loopback. It cannot read the file.
+//! `--jsonp` lets every page read the cluster's state.
 
 use std::net::IpAddr;
 use std::sync::Arc;

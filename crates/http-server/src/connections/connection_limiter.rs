@@ -1,4 +1,8 @@
 //! Limits the number of connections, and evicts old connections to admit new ones.
+//!
+//! If no connection can be evicted, the new connection gets 503. A daemon that runs out of file
+//! descriptors below the limit evicts connections in the same way, and pauses accepting. Its open
+//! connections keep working, and new connections wait in the listen backlog.
 
 use std::io;
 use std::sync::Arc;

@@ -1,4 +1,7 @@
 //! Divides the open file limit between connections and the daemon's own files.
+//!
+//! A daemon first raises its soft limit to the hard limit (`LimitNOFILE` in systemd). Its child
+//! processes get the original limit.
 
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 
@@ -20,7 +23,8 @@ pub fn raise_open_files() -> u64 {
 
 /// The minimum open file limit that POSIX guarantees.
 const OPEN_FILES_MIN: u64 = 20;
-/// Upper bound of the connection limit.
+/// Upper bound of a daemon's connection limit, which is otherwise three quarters of a master's open
+/// file limit, and half of an agent's.
 const CONNECTIONS_MAX: u64 = 65_536;
 /// Lower bound of the connection limit.
 const CONNECTIONS_MIN: u64 = 8;

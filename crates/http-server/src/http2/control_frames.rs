@@ -16,7 +16,8 @@ use tokio::time::Instant;
 
 use crate::http2::frame_scanner::{CONTINUATION, DATA, FrameScanner, HEADERS, WINDOW_UPDATE};
 
-/// Number of control frames that a peer may send in one burst.
+/// Number of control frames that a peer may send in one burst. Beyond its allowance, the connection
+/// is closed.
 const BURST: u64 = 1000;
 
 /// Number of control frames that a peer may send per second, in addition to the frames that it

@@ -10,7 +10,7 @@ use http::{HeaderMap, HeaderValue};
 use crate::memory::unread_responses::{ConnectionMemory, MemoryGuard};
 
 /// Maximum length of the percent-encoded message of a gRPC error. gRPC clients accept 8 KiB of
-/// headers by default.
+/// headers by default. A longer message is truncated.
 const GRPC_MESSAGE_BYTES_MAX: usize = 4096;
 /// Header values of up to this many bytes do not count against the connection's memory limit.
 const FREE_VALUE_BYTES: usize = 512;

@@ -13,6 +13,7 @@ use crate::{authorizer, resolver};
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(2);
 /// Longest timeout. The removal of a container can wait this long for each plugin.
 const TIMEOUT_MAX: Duration = Duration::from_secs(60);
+/// Maximum length of a plugin's name.
 const NAME_BYTES_MAX: usize = 63;
 
 /// The settings of one agent plugin.

@@ -21,7 +21,8 @@ use super::{CallError, InvalidResponse, OnFailure, PluginError, PluginFlag, desc
 use crate::health::Health;
 use crate::socket::{Connection, ORIGIN, status_text};
 
-/// Maximum number of calls in progress. A plugin with this many threads never has to queue a call.
+/// Maximum number of calls in progress to one plugin; further calls wait. A plugin with this many
+/// threads never has to queue a call.
 pub(super) const CALLS_MAX: usize = 64;
 /// Maximum size of a response; enough for hundreds of mounts or variables.
 const RESPONSE_BYTES_MAX: usize = 64 << 10;

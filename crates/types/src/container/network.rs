@@ -1,4 +1,12 @@
 //! The networks that a container asks for.
+//!
+//! A container cannot ask for a particular address, nor join both the bridge and a CNI network. The
+//! tasks of a custom executor share the executor's network.
+//!
+//! A host port that is open on one address is still one resource, so two tasks of an agent cannot
+//! share that port. The address does not choose the machine: the task fails where the address is
+//! missing. Port 53 always needs an address, because the agent's DNS server listens on 127.0.53.1.
+//! Bandwidth limits include packet headers, and reserve nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,6 +35,7 @@ const DCOS_NETWORK: &str = "dcos";
 const NETWORKS_MAX: usize = 8;
 /// Maximum number of port mappings of a container. Every status update repeats them.
 const MAPPINGS_MAX: usize = 256;
+/// Maximum length of the name of a network, and of a search domain.
 const NAME_BYTES_MAX: usize = 255;
 /// Maximum size of the labels of one network, which the agent stores and passes to plugins.
 const LABELS_BYTES_MAX: usize = 16 << 10;

@@ -26,7 +26,7 @@ use crate::link::{Link, LinkBudget, Route};
 use crate::{DecodedCall, Error, Upid};
 
 /// Maximum number of links to one executor: the current link, and those that are being opened or
-/// closed.
+/// closed. A further registration is dropped.
 const LINKS_PER_EXECUTOR: usize = 4;
 /// Pause before an executor is asked to return, so that an executor that closes every link cannot
 /// cause a busy loop.

@@ -15,7 +15,7 @@ use crate::envelope::Envelope;
 use crate::{Error, Upid};
 
 /// Maximum number of open challenges, and of remembered logins. A driver needs each for a few round
-/// trips.
+/// trips. Beyond the limit, the oldest entry is forgotten.
 const ENTRIES_MAX: usize = 1024;
 /// Lifetime of a challenge or login. It covers several attempts to subscribe, which are up to a
 /// minute apart.

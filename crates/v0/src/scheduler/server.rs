@@ -25,7 +25,8 @@ use crate::wire::{Outgoing, Writer};
 use crate::{Error, Upid};
 
 /// The master opens at most one link per this many allowed connections, which leaves enough file
-/// descriptors for its store.
+/// descriptors for its store. At the limit, only a principal below an equal share gets a link.
+/// Other messages are dropped, and their drivers retry.
 const CONNECTIONS_PER_LINK: usize = 8;
 
 /// Settings of [`Schedulers`].

@@ -1,4 +1,12 @@
 //! Certificates from an ACME authority: one name per certificate, validated with HTTP-01.
+//!
+//! The leader orders one certificate for each host of a stored route, so a client's request never
+//! causes an order. Any router can answer a challenge. External account binding is not supported.
+//! The certificate of a removed route is kept until it expires, so an app that returns needs no
+//! order. A failed revocation is repeated until the certificate expires.
+//!
+//! The shell reaches the authority with the system's CA certificates, and through `HTTPS_PROXY` if
+//! that variable is set.
 
 mod account;
 mod harm;

@@ -1,5 +1,10 @@
 //! The accepted versions of secrets. Routes serve these copies, so a bad or removed secret does not
 //! affect them.
+//!
+//! A version is refused if it is not valid now, does not fit its key, or lacks the host of a route.
+//! Whether clients trust its issuer is not checked. A new route deploys the latest version for all
+//! routes that name the secret, unless it names a version. A rollback uses the kept copy even if
+//! the secret was deleted.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -11,7 +16,8 @@ use serde::{Deserialize, Deserializer, Serialize};
 use crate::records::{Journal, Record, secret_key};
 use crate::{Certificate, Job};
 
-/// Maximum number of copies. The top-level roles get shares of this number.
+/// Maximum number of copies, and so of the secrets that routes use as certificates. The top-level
+/// roles get shares of this number.
 pub(crate) const COPIES_MAX: usize = 400;
 /// Maximum length of a role, which is part of a record's key.
 const ROLE_BYTES_MAX: usize = 512;

@@ -1,4 +1,4 @@
-//! The certificates of routes, as a state machine without I/O. `docs/apps/https.md` describes the
+//! The certificates of routes, as a state machine without I/O. `docs/apps/routes.md` describes the
 //! behaviour.
 //!
 //! In each round, the shell passes changed routes and the [`Outcome`]s of jobs to [`Certificates`],

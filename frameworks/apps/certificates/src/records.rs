@@ -1,4 +1,8 @@
 //! Records in the masters' key-value store. The shell has all of them encrypted.
+//!
+//! These records need TLS and the masters' key for secrets, and certificates from secrets need the
+//! principal `marathon`. If the key is lost, the routers keep serving. After `mezzo secret
+//! reset-key`, an operator turns ACME on again, and the secrets must be set and deployed again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

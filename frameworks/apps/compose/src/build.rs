@@ -1,4 +1,13 @@
 //! Reads the key `build` of a service, in the short or the long notation.
+//!
+//! - `args`: an argument without a value takes the variable of its name, or else the Dockerfile's
+//!   default.
+//! - `secrets`: only those with `file` or `environment`; `target` is the id. They are not stored.
+//! - `additional_contexts`: local directories and `docker-image://IMAGE`, but not `service:NAME`.
+//! - `no_cache`, `pull`: each `apply` builds, and the services restart if the result differs.
+//! - `platforms`: must include the platform of the building agent, which is the only platform
+//!   built.
+//! - `tags`: further names for the `image` of other services. Nothing is pushed.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

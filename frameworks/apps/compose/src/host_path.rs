@@ -1,4 +1,11 @@
 //! The rules for absolute paths, which mean paths of the agents.
+//!
+//! A writable path that no agent allows becomes a volume. It is refused if it is read-only, looks
+//! like a file, or belongs to the system. While an agent is down, such a new volume needs
+//! `--empty`. A path that a deployed service mounts as a host path stays a host path.
+//!
+//! `/etc/localtime` and `/etc/timezone` are always the agent's files, read-only, and are skipped if
+//! missing. `/dev/null`, `/dev/zero`, `/dev/random` and `/dev/urandom` can be mounted at any path.
 
 use mezzo_types::allows_host_path;
 

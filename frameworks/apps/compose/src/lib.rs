@@ -27,7 +27,7 @@
 //! | `translation`, `stored` | The result, and its comparison with the apps that exist |
 //!
 //! A key that no module reads is reported as unknown, so no setting can be ignored by accident.
-//! `docs/decisions/0004-compose-reader.md` explains why no existing crate reads the format.
+//! `docs/develop/decisions.md` explains why no existing crate reads the format.
 
 mod build;
 mod content;

@@ -3,6 +3,11 @@
 //!
 //! A function returns `None` after it has reported an error. Loading then ends, because a project
 //! with missing parts would cause misleading errors.
+//!
+//! Paths are relative to the first file. The paths of a service that `extends` copies stay relative
+//! to that service's own file. An included project has its own directory and `.env`, and the
+//! including file can override its entries. Two included projects must not define one name
+//! differently. Remote files are refused.
 
 use std::path::{Path, PathBuf};
 

@@ -1,5 +1,13 @@
 //! The entries of the top-level key `networks`. Each network becomes a segment of the cluster
 //! network.
+//!
+//! The segment has Docker's name of the network, such as `PROJECT_default`, and belongs to the
+//! service's role. `--group` takes the place of the project's name. Each file decides on `internal`
+//! for its own services, so an external network must repeat that key.
+//!
+//! The drivers `bridge` and `overlay` both span the machines, and other drivers are refused. So are
+//! the options that ask for a protection: `encrypted`, `enable_icc: false`, `enable_ip_masquerade:
+//! false` and `host_binding_ipv4`.
 
 use mezzo_apps_model::is_segment_name;
 use mezzo_types::SEGMENT_BYTES_MAX;

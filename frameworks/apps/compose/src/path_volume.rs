@@ -2,6 +2,19 @@
 //!
 //! The agent guarantees that a release overwrites only bytes that a release delivered. The rules
 //! here avoid useless restarts, and tell the user which files are not sent.
+//!
+//! The volume is named by its path, and hides the image's files. To get a read-only copy instead,
+//! the user adds `:ro` and renames the local directory.
+//!
+//! - Only `--send` writes local files to the volume of a path that was missing or empty.
+//! - A missing path that looks like a file, such as `key.pem`, is refused.
+//! - A file without `:ro` is a volume only if it is empty, or with `--send`.
+//! - A path below the path of a volume is a part of that volume, also with `:ro`. If the volume is
+//!   data, a new mount of a file that was never sent is refused.
+//! - Empty subdirectories are not sent. If all local files disappear, the volume keeps its files.
+//! - A kept volume that is mounted again gets local files only if it did before.
+//! - Files that exceed a release are imported once, with their local owners and modes. That import
+//!   replaces the whole volume and stops its users, so an existing volume needs `--force`.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;

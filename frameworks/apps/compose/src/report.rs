@@ -1,4 +1,9 @@
 //! Collects the messages about a file, and finds its unknown keys.
+//!
+//! A warning appears only if a service will behave differently than with Docker, and the user can
+//! do something about that. Each kind of message appears once, with its services. A variable in a
+//! label and a private key in a copied file get a warning, because more people can read them than
+//! with Docker.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};

@@ -3,6 +3,18 @@
 //! Docker builds an `image` if it is neither on the machine nor in its registry. Here the deployed
 //! services take the place of the machine's images. The choice is made for each name, so all
 //! services with the same `image` run the same code.
+//!
+//! For services with both `image` and `build`, the first rule that applies decides:
+//!
+//! - `--build`, and `pull_policy: build` or `never`, build the image.
+//! - A service that runs a built image keeps building, unless it has `pull_policy: always`.
+//! - A service that runs this `image`, or has its own `pullConfig`, uses the registry.
+//! - The image is built if the registry lacks it or denies access. A silent registry fails the
+//!   command.
+//!
+//! A build that is not chosen is not read, so its sources need not exist. A built image is named
+//! `PROJECT-SERVICE`, and equal builds share it. A service without `build` gets another active
+//! service's build if its `image` is that service's `image`, one of its `tags`, or that name.
 
 use mezzo_apps_model::{App, PathId};
 use mezzo_builds::BuiltImage;

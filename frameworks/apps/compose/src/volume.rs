@@ -1,4 +1,9 @@
 //! The entries of the top-level key `volumes`.
+//!
+//! A `name` applies only within the project, without Docker's prefix `PROJECT_`. With `external:
+//! true`, the project must have the volume already, unless `x-mezzo.driver` names a driver. A
+//! volume with a driver has no `subpath`, and has the data of Docker's volume only if the driver's
+//! `existingVolumes` lists it.
 
 use mezzo_apps_model::{App, ExternalVolume, ProjectMount};
 use mezzo_types::parse_size;

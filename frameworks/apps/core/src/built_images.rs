@@ -6,6 +6,21 @@
 //!
 //! An input only marks the images that it concerns. [`BuiltImages::review`] then compares each
 //! marked image with the wanted state.
+//!
+//! An image stays while a stored version names it, while a removed app could return with it, or
+//! while it is the latest `mezzo images build` of its name. Tasks of `mezzo run` keep no image.
+//! Only the scheduler with the default name keeps images.
+//!
+//! A drained holder serves each copy until three active agents have the image. A silent holder's
+//! copies are replaced when it becomes unreachable. A surplus copy goes only after three active
+//! holders have listed or copied the image under this leader.
+//!
+//! The first list of an agent removes nothing, because its images may be those of a cluster whose
+//! masters were lost. After a restore, no copy is removed while any app is held, or while the
+//! masters wait for their agents.
+//!
+//! An image is *lost* while no agent that answers has a copy. New instances then start only on
+//! agents that have it unpacked, and a failed release cannot return to it.
 
 mod calls;
 mod checks;

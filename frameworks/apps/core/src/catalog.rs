@@ -35,6 +35,8 @@ use crate::store::{Snapshot, Store, Table};
 use crate::{Config, Error, Plan, RestoreError};
 
 /// Number of removed apps whose versions are kept, so that reverting a group can bring them back.
+/// The app that was removed first is forgotten first. No app is kept once a quarter of the storage
+/// is used.
 const REMOVED_APPS_MAX: usize = 1000;
 
 /// A group of apps and other groups.

@@ -3,6 +3,10 @@
 //! The backup lacks later moves, restores and replacements. Newer volumes may also be an unfinished
 //! copy, so only a user can tell which volumes have the current data. As with the rivals among a
 //! project's volumes, no task starts on any candidate, and no candidate is deleted as a leftover.
+//!
+//! Until the user chooses, running tasks continue, the app gets no further volumes, and its
+//! backups, moves and restores are refused. The choice can be changed until the kept volumes are
+//! deleted.
 
 use std::collections::BTreeMap;
 

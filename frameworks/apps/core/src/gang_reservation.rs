@@ -8,6 +8,19 @@
 //!   app, a service or a guarantee needs them, the holder *gives way*, and frees all of them.
 //!
 //! Every offered reservation is freed unless the holder wants it, so no path needs its own cleanup.
+//!
+//! A second holder could keep the other half of the cluster, so there is only one. Hiding comes
+//! first, because the master gives freed resources to the role with the smallest share, which is
+//! rarely the gang's role. Giving way is all or nothing, because an app may need a certain agent,
+//! port or share of a quota.
+//!
+//! The reservation counts against the role's quota. It ends when the gang starts or is stopped,
+//! when two surveys in a row find that the gang no longer fits, when an older run of its role needs
+//! another attempt, or after `--gang-reserve-for`. A new leader continues it until the same end,
+//! but forgets pauses and the rooms of retries.
+//!
+//! Two kinds of roles only hide. Resources cannot be reserved for `*`, and the master could not
+//! give the reserved resources of a preemptible role's evicted task to another role.
 
 mod holder;
 mod retries;

@@ -8,6 +8,18 @@
 //! 4. The agents examine those volumes again.
 //!
 //! An inspection is not stored. The next leader sees the same failure, and inspects again.
+//!
+//! Each write, rename, deletion, `chown` and `chmod` is a change, including those of other apps and
+//! of old instances. A temporary file that is gone counts only in a volume of more than about 1,000
+//! entries. A release that has started no process needs no inspection.
+//!
+//! These cases are a doubt: an external or host volume, a custom executor, a file system other than
+//! ext4, XFS, Btrfs and F2FS, and an agent that has restarted, is too old, or does not answer in
+//! time.
+//!
+//! During the following pause, an instance whose persistent volumes the new release has used runs
+//! that release, and the other instances run the old release. With other volumes, the new release
+//! replaces the old instances that end, except beside a canary.
 
 mod findings;
 mod writer;

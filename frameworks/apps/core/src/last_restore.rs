@@ -1,4 +1,7 @@
 //! Tells the instances that a backup may lack from those that the scheduler has given up itself.
+//!
+//! An unknown task with the marker is killed as usual, so the protection of strays needs no time
+//! limit.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! The app scheduler as a state machine without I/O. `docs/internals/apps.md` explains the design.
+//! The app scheduler as a state machine without I/O.
 //!
 //! The shell [restores](Scheduler::restore) a [`Scheduler`] from the stored records, passes it
 //! [`Input`]s, [`Change`]s and [`Command`]s, and carries out its [`Effect`]s. The scheduler leaves

@@ -6,6 +6,15 @@
 //!
 //! The operations of one project or app take turns. A repository thus has one writer, and the
 //! replicas of an app stop one after the other.
+//!
+//! Steps are no jobs, because nightly backups would push the users' versions out of the history of
+//! their groups, and would appear in `/v2`. A step's result needs the agent's own update, because
+//! an answer to RECONCILE has neither the termination message nor the result of the pause.
+//!
+//! Updates, rollbacks and scaling proceed during an operation, but no task starts while the set is
+//! stopped. Each review first verifies that the operation still has its volumes, so other requests
+//! need not know of operations. An operation fails if it loses a volume or an agent that it needs.
+//! The time without a master counts toward no limit.
 
 mod data;
 mod destination;

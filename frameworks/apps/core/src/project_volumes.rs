@@ -2,6 +2,18 @@
 //!
 //! A record is stored before its volume is created, and stays whatever happens to the volume's
 //! agent. A name therefore gets a second, empty volume only on a user's request.
+//!
+//! A persistence id contains project, name and index. Any offer or inventory therefore restores a
+//! missing record, and moves a record to its agent's new id. If the name already has a volume, both
+//! become *rivals*: tasks keep running, but no task that mounts the name starts until a user
+//! chooses.
+//!
+//! A volume that an offer lacks is created again under the same id, unless a task has run on it.
+//! The agent fails a task whose volume is missing.
+//!
+//! After a restore of the masters, no project gets an empty volume until each agent of the backup
+//! has returned or is marked as gone. A writer waits for the strays of its whole project, because
+//! its service may have been renamed.
 
 mod id;
 mod lock;
@@ -27,7 +39,7 @@ use crate::context::Engine;
 use crate::store::{Snapshot, Store, Table};
 
 /// Maximum number of a project's volumes. The start or end of a task that mounts a volume visits
-/// the volumes of its project.
+/// the volumes of its project. Replaced volumes count too. At the limit, a new volume waits.
 pub(crate) const PROJECT_VOLUMES_MAX: usize = 1024;
 
 #[derive(Default)]

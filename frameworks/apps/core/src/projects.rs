@@ -2,6 +2,15 @@
 //! is removed.
 //!
 //! A release starts and stops nothing. It knows when all its apps have arrived, and the way back.
+//!
+//! The root group is no project. A change through `/v2` gets a number, but its apps fail alone. The
+//! same file joins its running release. A release that has failed or waits for a user blocks no
+//! other change. If a release that has replaced another release fails, the project returns to the
+//! state before both.
+//!
+//! A pruned app stays in the catalog until its release succeeds, so a release that needs its port,
+//! name or volume is refused. It ends at once if the file gives one of its volumes a new writer, so
+//! a renamed database never runs twice.
 
 mod history;
 mod record;

@@ -3,6 +3,13 @@
 //! A task that mounts a volume cannot move, so it takes its CPUs and memory from its room, to which
 //! they return when the task ends. Rooms have no records: the definitions give their sizes, and the
 //! offers show their idle parts.
+//!
+//! Each app has a share: its instances times its largest launchable release. The share thus grows
+//! with a new release, and shrinks when that release has worked. An old instance runs until the
+//! room has grown for its replacement.
+//!
+//! A room counts toward the quota. It has no host ports or GPUs, and cannot use resources that are
+//! statically reserved for the same role.
 
 mod room;
 mod size;

@@ -2,6 +2,12 @@
 //!
 //! Only the first gang of a role gets offers. The queue has no records, because the times of the
 //! runs give the order.
+//!
+//! A small gang does not pass a large gang, and a run that needs another attempt keeps its place.
+//! Roles do not wait for each other. A run holds no later gang back while it waits for an earlier
+//! run of its own job, a dependency, or a larger cluster.
+//!
+//! A run's *place* is one more than the number of waiting runs that were requested before it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

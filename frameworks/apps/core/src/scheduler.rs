@@ -1,4 +1,11 @@
 //! The scheduler, which passes inputs to its parts.
+//!
+//! A definition takes effect at once, through `Workloads::define`. An event examines one slot, a
+//! new definition visits the instances of its app, and an offer visits the apps that wait.
+//!
+//! A new leader routes to the stored instances at once. It stops no instance for an update until
+//! the master has reported all tasks of that app. Launch delays and progress deadlines start over,
+//! and tasks that belong to no instance are killed.
 
 mod admission;
 mod agents;

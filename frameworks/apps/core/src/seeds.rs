@@ -1,5 +1,10 @@
 //! Chooses the images that fill a new volume before its first task starts, so that the order of
 //! starts does not matter.
+//!
+//! An app that is added later, or whose image could not be pulled, adds its files at its first
+//! start, and replaces none. The volume's directory goes to the first writer that is not root, or
+//! whose image gives the directory to another user. In a volume with data from an import, a restore
+//! or a move, only an empty `subpath` gets files.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

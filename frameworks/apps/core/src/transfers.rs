@@ -2,6 +2,15 @@
 //!
 //! A transfer is a one-off job, and has no record of its own. Its [`Lock`] lasts as long as the
 //! job's run, so the volume's users start again however the job ends.
+//!
+//! A volume has one transfer at a time, which outlasts a change of leader. With `--stop`, the users
+//! stop only once the job runs. An export is refused while a job writes to the volume.
+//!
+//! An import fills a second volume, which needs disk and quota, and is deleted after a failure.
+//! Before the first `apply`, that volume goes to any agent with room, and has no limit.
+//!
+//! Replaced and persistent volumes cannot be transferred. Neither can the volumes of privileged
+//! apps and of apps without an image, whose files belong to users of the machine.
 
 use std::collections::BTreeSet;
 

@@ -7,6 +7,18 @@
 //!    wait. A step that does not fit is tried again after other steps have freed resources.
 //!
 //! Real offers arrive in another order, so a tight fit on several agents may still end in a wait.
+//!
+//! Only an app with a new release or more instances can be refused, so an unchanged project always
+//! applies. An update that stops first needs room for its growth, and an update that starts first
+//! also for one more instance. A scheduled job only needs an agent that could run it.
+//!
+//! While an agent is away, "cannot start" becomes "would wait", because that agent might suit. With
+//! `--preempt`, a lack of free resources is only a warning, unless the app needs new volumes or a
+//! permission of an agent. A warning also replaces the trial if the master does not list its agents
+//! within 5 s.
+//!
+//! The trial sees no maintenance windows, no files of images or agents, and no options of volume
+//! drivers.
 
 mod app_usage;
 mod findings;
@@ -46,7 +58,9 @@ use crate::quota::{Quotas, Shortage};
 use crate::sets::{Placements, VolumeSet, check_agent};
 
 /// Maximum number of times that a trial compares an app with an agent. The leader does nothing else
-/// meanwhile. A search ends at the first agent that fits, so only misfits visit all agents.
+/// meanwhile. A search ends at the first agent that fits, so only misfits visit all agents. At the
+/// limit, a dry run accepts the remaining apps with a warning, and a reserving gang gives way as if
+/// they would fit.
 const CHECKS_MAX: usize = 20_000;
 
 const UNAVAILABLE: Mismatch = Mismatch::Policy("the agent is deactivated or does not answer");

@@ -2,6 +2,9 @@
 //!
 //! Each reading decides anew, so nothing is stored. Until an offer brings the space, the agent's
 //! overdraft covers the writes.
+//!
+//! The use counts at least 4 KiB for each file. A volume with a fixed size has no overdraft, and a
+//! higher fixed size applies once all of it fits.
 
 mod agent_disk;
 

@@ -1,5 +1,12 @@
 //! The services of Compose files as Mezzo 0.2 has stored them, with volumes that belong to their
 //! instances.
+//!
+//! Such a service has no backups, restores, moves, imports or exports until its volumes have passed
+//! to the project. Backups, restores and moves also wait until its last task of 0.2 is replaced. An
+//! export does not stop such a task if it has anonymous volumes, because their files would be lost.
+//!
+//! 0.2 has reserved a service's whole limit of memory, and has pinned no image. The next release
+//! pins the image.
 
 use crate::{App, ImageVolumes, Parameter, ProjectMount, UnreachableStrategy, Volume, VolumeMode};
 

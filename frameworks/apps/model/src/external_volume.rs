@@ -1,4 +1,7 @@
 //! The volumes of Docker's volume plugins, which follow an instance to any agent.
+//!
+//! `external.size` becomes the driver's option `size`. Mezzo changes no owners in such a volume,
+//! and copies no files of the image into it. Pods cannot have external volumes.
 
 use std::collections::BTreeMap;
 

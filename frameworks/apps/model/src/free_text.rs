@@ -1,4 +1,12 @@
 //! The free text of definitions and of the API's answers, which only an app's managers may see.
+//!
+//! Free text is the values of variables, the contents of files, all commands, the URIs of `fetch`
+//! and `artifacts`, the values of Docker's parameters and of a driver's options, and the cause of a
+//! failed launch, which can quote these texts. A tool that backs up definitions therefore needs
+//! `manage_apps`.
+//!
+//! The filter `?cmd=` needs that permission too. The reason of a deployment needs it for all apps
+//! of that deployment. `/v2/events` never shows free text.
 
 use mezzo_free_text::{FreeText, HIDDEN, hide_message};
 use serde_json::Value;

@@ -1,4 +1,9 @@
 //! Translates the labels of marathon-lb, which begin with `HAPROXY_`, into routes.
+//!
+//! A TCP route adds no HTTP headers in either mode. If a route breaks a rule for groups, domains or
+//! ports, the app is deployed without it. The scheduler tries again when an app of the same
+//! Marathon group changes or restarts. A published service port stays with its role: the scheduler
+//! does not assign it again, and an app of another role that names it gets 422.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,9 @@
 //! The settings that an image declares, and the volumes for the paths of its `VOLUME`s.
+//!
+//! A new image is refused while no agent can read its `VOLUME`s. A change that unmounts such a
+//! volume needs `--delete-data`, unless the path becomes temporary. If nothing keeps a `VOLUME`,
+//! each update, restart, kill, drain and move of the app needs that flag. A kill goes on if the
+//! image cannot be inspected.
 
 use std::collections::BTreeSet;
 use std::path::{Component, Path};

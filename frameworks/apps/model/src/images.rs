@@ -1,4 +1,7 @@
 //! The images of an app, and the digests to which a release pins them.
+//!
+//! Only images from registries are pinned. A digest stays through restarts and other changes, until
+//! a request pulls. Through `/v2`, `forcePullImage` leaves the image unpinned, as in Marathon.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,13 @@
 //! The rules of Docker Compose for checks, exits and updates, which a definition can choose instead
 //! of Marathon's rules.
+//!
+//! With Compose's rules, a new instance counts as starting for `start_period` plus `retries`
+//! intervals. If it is not healthy at the deadline, the release stays, and continues once the
+//! instance becomes healthy. Only a service with a route that has stopped its old instance returns,
+//! if its volumes are unchanged.
+//!
+//! A *completed* instance has exited with 0. It counts as deployed, keeps its room, and has no task
+//! in `/v2`. It runs again after a new release, a restart, or a change of its basis.
 
 use serde::{Deserialize, Serialize};
 

@@ -3,6 +3,11 @@
 //! Each segment of an id becomes one label, so different ids have different names. The names of
 //! instances lie below the app's name, where no other app can be: an id is never both an app and a
 //! group.
+//!
+//! A dot in an id becomes `_`. The names of a scheduler with another name than `marathon` end in
+//! `NAME._frameworks.mezzo.internal`. Other tasks cannot resolve an instance's host name. While an
+//! instance and its replacement both run, the name of their index leads to the old instance, until
+//! that stops, fails its check or falls silent.
 
 use mezzo_types::{
     all_instances_name, cluster_domain, cluster_name_zone, instance_host_name, instance_name,

@@ -1,4 +1,7 @@
 //! The job behind `mezzo app run`.
+//!
+//! The image's entrypoint gets the command as its arguments. If the app has `cmd` or an entrypoint
+//! of its own, the command replaces that. The caller needs the same permissions as for the app.
 
 use serde::{Deserialize, Serialize};
 

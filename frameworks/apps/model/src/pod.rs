@@ -1,5 +1,17 @@
 //! The containers and volumes of a pod. A pod is an [`App`] that has containers instead of a
 //! command.
+//!
+//! Each instance also takes the `executorResources`. A volume without `host`, `persistent` or
+//! `secret` ends with the instance. In a container without an image, `mountPath` must be relative.
+//!
+//! Every container finds the host port of an endpoint in `ENDPOINT_NAME` and `EP_HOST_NAME`, and
+//! the container port in `EP_CONTAINER_NAME`. The `portIndex` of a route counts the endpoints of
+//! all containers.
+//!
+//! Unlike in Marathon, an endpoint's protocol such as `http` becomes `tcp`, the variables
+//! `MARATHON_APP_RESOURCE_*` describe the container, and the name of a task is `CONTAINER.POD`. A
+//! definition may also use the names of an app's fields, such as `instances` and `env`. `mezzo app
+//! show --definition` and `/v2/apps/ID` show a pod in this form.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;

@@ -1,4 +1,8 @@
 //! The volumes that belong to a project, and the entries with which definitions mount them.
+//!
+//! If the users of a volume were changed one by one, the largest `size` applies. Delivered files
+//! share the limits of `mezzo.files`, and count as code. A later `delivery.sentAt` also replaces
+//! the files that a task has changed.
 
 use std::collections::BTreeSet;
 use std::fmt;

@@ -1,4 +1,7 @@
 //! Routes: the addresses under which the routers publish the ports of an app.
+//!
+//! A route needs a host port, unless the app has only CNI networks and no custom executor. A route
+//! that an update keeps also keeps its certificate and its timeout.
 
 use std::fmt;
 use std::str::FromStr;

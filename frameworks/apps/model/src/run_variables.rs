@@ -1,4 +1,7 @@
 //! The variables of one run of a job.
+//!
+//! The scheduler stores them without encryption until the run ends, and the API shows only their
+//! names. They apply to all attempts of the run.
 
 use std::collections::BTreeMap;
 

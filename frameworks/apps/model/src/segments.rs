@@ -14,7 +14,8 @@ use mezzo_types::SEGMENT_BYTES_MAX;
 
 use crate::{AllowFrom, App, Timestamp};
 
-/// Maximum number of peerings of a task. Each status update repeats them.
+/// Maximum number of peerings of a task. Each status update repeats them. A task cannot reach the
+/// further old releases until they are replaced.
 pub const PEERINGS_MAX: usize = 64;
 /// Number of characters of an app's name that fit into the names of its release's segments.
 const STEM_LENGTH_MAX: usize = 96;

@@ -2,6 +2,12 @@
 //!
 //! The job's task only waits, with the volume mounted. The client runs tar in that task through a
 //! session, so the archive never passes through a log.
+//!
+//! tar is the GNU tar of the agent's machine, so a transfer needs no registry. It runs without
+//! privileges and without a network. Numeric owners, modes, modification times, links and named
+//! pipes survive. An export has times in whole seconds, and no sockets, extended attributes or
+//! holes. A device or a path with `..` fails an import. Without an entry `./`, the volume belongs
+//! to root.
 
 use std::fmt;
 

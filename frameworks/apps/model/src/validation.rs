@@ -1,5 +1,12 @@
 //! The rules for a single app. They include the master's rules for tasks, so that a mistake is
 //! reported to the author of the definition, and not as a failed task.
+//!
+//! Marathon stores some definitions that it cannot run, which are refused here: no command and no
+//! image, a check of a missing port, or two volumes at one path. Constraints with an empty pattern
+//! or a count of 0 are refused too. Errors have Marathon's form, but other words.
+//!
+//! Other definitions are valid only here: up to 8 health checks of any kind, and `DOCKER`
+//! containers with GPUs, `pullConfig` or `check`.
 
 mod autoscale;
 mod checks;

@@ -1,4 +1,8 @@
 //! The port labels `VIP_n` of DC/OS, which ask for a stable address.
+//!
+//! A name or an address belongs to the first group that uses it. Apps of that group can share a
+//! VIP, and then share its connections. Clients on other networks reach an app on `cluster` only if
+//! the app admits all clients.
 
 use std::net::Ipv4Addr;
 use std::num::NonZeroU16;

@@ -1,4 +1,4 @@
-//! Notifications by webhook, as a state machine without I/O. `docs/reference/notifications.md`
+//! Notifications by webhook, as a state machine without I/O. `docs/apps/observe.md`
 //! describes the behaviour.
 //!
 //! In each round, the shell passes the outcomes of requests to the [`Notifier`], and calls

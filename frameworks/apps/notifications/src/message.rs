@@ -9,6 +9,7 @@ use serde::Serialize;
 use crate::TargetId;
 
 /// Maximum number of entries in a message, which keeps the body within the limits of web servers.
+/// Further facts are only counted, and further problems wait for the next message.
 pub(crate) const ENTRIES_MAX: usize = 100;
 /// Size after which the text only counts further entries. Discord refuses over 2,000 characters.
 const TEXT_BYTES_MAX: usize = 1800;

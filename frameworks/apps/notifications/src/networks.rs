@@ -1,4 +1,8 @@
 //! Keeps targets from reaching the servers that only the masters' machines can reach.
+//!
+//! The shell resolves the host name before each attempt, connects only to the results that are
+//! public or allowed, and ignores proxies. A server with a public address is always reachable, even
+//! if a firewall opens it only to the masters.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};

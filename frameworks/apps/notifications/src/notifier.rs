@@ -13,7 +13,8 @@ use crate::records::{NETWORKS_KEY, PROGRESS_PREFIX, SETTINGS_PREFIX, progress_ke
 use crate::target::Target;
 use crate::{AllowedNetworks, Records, Request, Round, Settings, TargetError, TargetId, Ticket};
 
-/// Maximum number of targets. It bounds the connections, and the work for each new entry.
+/// Maximum number of targets. It bounds the connections, and the work for each new entry. The
+/// top-level roles get shares of this number.
 const TARGETS_MAX: usize = 500;
 /// Maximum number of the targets of one role, or of the cluster: a few chats and pagers.
 pub(crate) const ROLE_TARGETS_MAX: usize = 10;

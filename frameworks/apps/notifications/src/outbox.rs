@@ -3,6 +3,9 @@
 //! A message is a range of sequences, which is stored before the first attempt. Every leader
 //! therefore repeats the message under the same id. An entry with later news leaves the range, and
 //! arrives with the next message, so a receiver loses nothing if it drops a repeated id.
+//!
+//! An attempt succeeds with a status from 200 to 299 within 10 s, so a redirect is a failure. The
+//! outbox never gives up, but it cannot send an entry that the journal has dropped.
 
 use std::time::Duration;
 

@@ -1,4 +1,15 @@
 //! One receiver of notifications.
+//!
+//! A target of a role needs `manage_apps` for the group `/ROLE/`, and a target of the cluster needs
+//! it for all apps. A target gets the entries of an app outside that group only while its author
+//! may view the app. A new target starts at the end of the journal, so it learns of an older
+//! problem only when that problem ends.
+//!
+//! A heartbeat is a `GET` request. It is left out if no leading master answers within 10 s.
+//!
+//! While the masters' disks are full, a problem may be reported again, and may get no end. A new
+//! leader that cannot decrypt the URLs sends nothing until the masters' key returns. A restore
+//! returns the targets and the journal to the time of the backup.
 
 use std::num::NonZeroU64;
 use std::time::Duration;

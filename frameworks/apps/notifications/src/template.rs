@@ -3,6 +3,9 @@
 //! Every developer can write a template. MiniJinja's fuel does not limit the stack, and some steps
 //! pay for their memory only afterwards. A template must therefore be short, and can only select
 //! from the message: it has no lists, no arithmetic and no calls, which could build a huge value.
+//!
+//! A text is escaped for JSON and inserted without quotes. Any other value is inserted as JSON. If
+//! a template fails for a later message, that counts as a failed attempt.
 
 use std::io::Cursor;
 

@@ -1,4 +1,11 @@
 //! `/v2/apps`.
+//!
+//! As in Marathon, a partial PUT with `version` and other fields gets 422. Port mappings are
+//! dropped on the host's network, and port definitions on other networks.
+//!
+//! Unlike in Marathon, a partial update keeps `resourceLimits` and `executorResources`. The
+//! resources of an app with persistent volumes can change, and its volumes can grow. A missing
+//! secret gives 422, or the header `Warning` if an agent may have it.
 
 use std::collections::BTreeSet;
 

@@ -3,6 +3,13 @@
 //! The role is the boundary: each task of a role can get the secrets of the role's storage, and
 //! thus read and change all its snapshots. Every operation therefore needs the permission to run
 //! its steps in the role, and an operation on volumes also the permission to manage their apps.
+//!
+//! - Each operation and its cancellation need `run_tasks` for a container with an image,
+//!   `register_frameworks`, `reserve_resources` and `create_volumes`.
+//! - Listing snapshots also needs `access_sandboxes`, and deleting them `manage_apps` for their
+//!   owner.
+//! - A move without a storage also needs the permissions of `mezzo exec`.
+//! - The storage needs `manage_secrets`, and the ages of backups need `view_apps`.
 
 use axum::response::IntoResponse;
 use http::StatusCode;

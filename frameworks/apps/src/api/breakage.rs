@@ -1,4 +1,13 @@
 //! Changes that would break a working HTTPS site as a side effect, now or later.
+//!
+//! While a host has a valid certificate, these changes need force:
+//!
+//! - Leaving the host with only `http://` routes, because browsers that have seen HSTS cannot reach
+//!   it.
+//! - Giving up the host's secret while ACME is off or excludes the host.
+//! - Deploying a version of a secret that lacks a host which still waits for ACME.
+//!
+//! Undoing a running deployment, and removing all routes of a host, need no force.
 
 use std::collections::BTreeSet;
 

@@ -2,6 +2,11 @@
 //!
 //! An image belongs to its role. A caller that may run tasks in the role can read the role's images
 //! through a task, and may therefore add and remove images too.
+//!
+//! Reading needs `view_roles` or `register_frameworks` for the role. Changes need
+//! `register_frameworks`, and `manage_apps` for any app. A removal needs `manage_apps` for each app
+//! that names the image. The scheduler itself needs `view_frameworks` and `view_tasks`, to see the
+//! task of a build.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,15 @@
 //! `/v2/deployments` and `/v2/queue`.
+//!
+//! A deployment that is cancelled with `force` releases its locks, but its apps keep approaching
+//! their new definitions. If a forced change takes an app out of a deployment, the other apps
+//! continue in a new deployment.
+//!
+//! A rollback restores the settings too, and keeps the instances that still run the old
+//! configuration. It returns to the last configurations that worked, even if the deployment had
+//! replaced another unfinished deployment.
+//!
+//! Unlike in Marathon, each index of an app has its own launch delay, which starts over when a task
+//! fails after running for a minute.
 
 use axum::response::IntoResponse;
 use http::StatusCode;

@@ -1,4 +1,8 @@
 //! `/v2/groups`.
+//!
+//! A group lists the status of each pod, with the definition in `spec`. An earlier version of a
+//! group shows that version's apps with the group's current settings. Mezzo adds the parameter
+//! `cancelDeployments` to DELETE, which overrides only running deployments.
 
 use std::sync::Arc;
 

@@ -2,6 +2,19 @@
 //!
 //! The object of an app is its id. The object of a group ends with a slash, so `/shop/%` covers the
 //! group `/shop` with all its content, but not an app that is named `/shop`.
+//!
+//! A change also needs `run_tasks` for the app's user, `register_frameworks` for its role, and for
+//! volumes `reserve_resources`, `create_volumes` or `resize_volumes`. A privileged container counts
+//! as root. Permissions are checked when a definition changes, so revoking them stops no app.
+//! Secret plugins see the scheduler's principal, not the caller's.
+//!
+//! A scheduler that is no administrator needs `store_state`, the users and roles of all apps, and
+//! the permissions for their reservations and volumes. It needs `view_roles` to notice a quota
+//! limit, `view_tasks` and `view_executors` after a restore, and `view_services` for the events of
+//! services.
+//!
+//! All teams share the scheduler's time. Only schedulers with different principals and
+//! `--framework-name` separate that too.
 
 use mezzo_access::{Caller, SchedulerKind};
 use mezzo_apps_model::{App, PathId, referenced_service};

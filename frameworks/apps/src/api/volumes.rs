@@ -1,4 +1,12 @@
 //! The volumes of projects and instances.
+//!
+//! The list needs `view_apps` for the project or for a user of the volume. Changes need
+//! `manage_apps` for the project and those users, and `create_volumes` for the role. Transfers also
+//! need the permissions of `mezzo run` and `mezzo exec`. No request to `/v2` deletes a project's
+//! volume.
+//!
+//! A new mount needs `manage_apps` for the project, unless it is anonymous, and
+//! `reserve_resources`, `create_volumes` and `resize_volumes` for the role.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

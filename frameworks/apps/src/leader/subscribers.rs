@@ -21,12 +21,13 @@ use crate::json;
 use crate::view::{Audience, Notification};
 
 /// Maximum number of streams, in total and for one principal. The loop checks each event against
-/// each stream.
+/// each stream. At the total, only a principal below an equal share gets more. A further stream
+/// gets 429.
 const STREAMS_MAX: usize = 1024;
 const STREAMS_PER_PRINCIPAL: usize = 256;
 
 /// Maximum size of the unread events of a stream; enough for the start of 5,000 instances. Streams
-/// share their events.
+/// share their events. Beyond the limit, the stream ends.
 const BACKLOG_BYTES: usize = 16 << 20;
 
 /// The content of a stream.

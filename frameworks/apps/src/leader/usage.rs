@@ -1,4 +1,6 @@
 //! Reads the CPU counters of tasks from their agents, beside the leader's loop.
+//!
+//! With custom ACLs, the scheduler needs `view_containers` on the agents.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
@@ -18,7 +20,7 @@ use tokio::time::timeout;
 
 use super::directory::{Directory, DirectoryError};
 
-/// Time after which an agent is left out of a reading.
+/// Time after which an agent is left out of a reading. Its apps then do not scale down.
 const READ_TIMEOUT: Duration = Duration::from_secs(3);
 /// Number of agents that are asked at once.
 const CONCURRENCY: usize = 64;

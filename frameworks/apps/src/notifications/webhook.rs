@@ -19,7 +19,8 @@ use tokio_rustls::rustls::ClientConfig;
 /// Maximum time to resolve a name, and maximum time until the head of the response.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Maximum number of concurrent lookups: a quarter of tokio's blocking threads.
+/// Maximum number of concurrent lookups: a quarter of tokio's blocking threads. A further lookup
+/// waits, and fails after 10 s.
 const LOOKUPS_MAX: usize = 128;
 /// The same limit for one role: both URLs of each of its targets.
 const ROLE_LOOKUPS_MAX: usize = 20;

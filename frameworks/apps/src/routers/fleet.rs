@@ -16,7 +16,7 @@ const SILENCE_MAX: Duration = REPORT_INTERVAL.saturating_mul(3);
 /// Time for which a silent router stays listed.
 pub(crate) const LISTED_MAX: Duration = Duration::from_secs(3600);
 /// Maximum number of processes of one principal, including the ended processes that are still
-/// listed.
+/// listed. Beyond it, the oldest report is dropped.
 const PROCESSES_MAX: usize = 64;
 /// Maximum concurrency that counts for a route of one router. It keeps the sums finite.
 const CONCURRENCY_MAX: f64 = 1e9;

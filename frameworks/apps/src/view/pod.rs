@@ -1,4 +1,8 @@
 //! The status of a pod.
+//!
+//! Unlike in Marathon, `terminationHistory` has only the last failure, and `status_update_event` is
+//! sent for the instance, not for each container. As in Marathon, the lists of apps and tasks omit
+//! pods.
 
 use std::net::IpAddr;
 

@@ -1,5 +1,10 @@
 //! Routes as a dynamic configuration of Traefik 3. Traefik refuses empty sections, so they exist
 //! only when used.
+//!
+//! Traefik gets the routes of the apps that its principal may view, and redirects an `https://`
+//! route at once. A route's service has a name such as `shop.example.org/api@http`, which an
+//! operator's own router with middlewares can use. After a restore of the masters, the endpoint
+//! answers 503 until no app is held, for at most 10 minutes, so Traefik keeps its routes.
 
 use std::collections::{BTreeMap, BTreeSet};
 

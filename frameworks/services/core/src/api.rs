@@ -1,4 +1,4 @@
-//! The bodies of requests and responses; see `docs/services/api.md`.
+//! The bodies of requests and responses; see `docs/reference/api.md`.
 
 use std::collections::BTreeMap;
 

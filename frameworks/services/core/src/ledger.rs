@@ -11,10 +11,12 @@ use mezzo_types::top_level_role;
 
 use crate::{Error, Service};
 
-/// Maximum number of services. Each has a role, and the master allows a framework 1000 roles.
+/// Maximum number of services. Each has a role, and the master allows a framework 1000 roles. The
+/// top-level roles get shares of this number.
 const SERVICES_MAX: usize = 512;
 /// Maximum size of all records. A failed write ends the leadership, so this stays well below the
-/// masters' 256 MiB for a principal, and fits into their store beside the apps.
+/// masters' 256 MiB for a principal, and fits into their store beside the apps. The top-level roles
+/// get shares of this size. A service counts as its packages and 104 KiB, plus 8 KiB for each node.
 const STORED_BYTES_MAX: usize = 128 << 20;
 
 /// The amounts that a service is charged. They depend on its definition and its nodes, but not on

@@ -27,9 +27,10 @@ use crate::{Error, PackageError, ValueError};
 
 const MANIFEST: &str = "package.yaml";
 
-/// Limits of a package. Each task gets the package as secret files, for which agents have a limit
-/// of 512 KiB.
+/// Maximum size of a package. Each task gets the package as secret files, for which agents have a
+/// limit of 512 KiB.
 const BYTES_MAX: usize = 256 << 10;
+/// Maximum number of a package's files.
 const FILES_MAX: usize = 64;
 
 /// Maximum number of instructions for one template, so that a mistake does not stall the scheduler.

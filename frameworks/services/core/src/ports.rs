@@ -1,4 +1,9 @@
 //! The ports of nodes.
+//!
+//! Agents offer only high ports by default, so no package defaults to a well-known port. With
+//! `same`, a leader's name needs no other port after a failover, but each node needs its own agent.
+//! The scheduler chooses from the highest ports, which apps use last. Once a node has started, that
+//! number never changes by itself, so a new node waits for an agent on which it is free.
 
 mod chooser;
 mod request;

@@ -1,4 +1,16 @@
 //! Requests that change a service, and their permissions.
+//!
+//! A change needs `manage_services`, `run_tasks` for the user, and `register_frameworks`,
+//! `reserve_resources` and `create_volumes` for the service's role. The scheduler itself also needs
+//! `store_state`, `unreserve_resources`, `resize_volumes`, `destroy_volumes`, and for an adoption
+//! `view_executors`.
+//!
+//! # Known risks
+//! - The manager of a service can choose its image, and thereby reach its data and its passwords.
+//! - All roles share the names of services. Creating a service with a deleted service's name
+//!   restores its role, image and passwords, unless the request sets another `role`, which is
+//!   refused.
+//! - A developer in the role `services` manages all services that have that default role.
 
 use std::time::Duration;
 

@@ -4,6 +4,16 @@
 //! must fit into its role's unmet guarantee of these resources, and the victim's role keeps its own
 //! guarantee of them. A victim thus cannot evict the task in return: it lacks the same resources,
 //! and either does not fit into its own guarantee or finds the task protected.
+//!
+//! - A role that has used its guarantee of memory can still preempt where only CPUs are scarce.
+//!   Unanswered offers do not count as use.
+//! - A guarantee does not protect a task that is larger than the whole guarantee.
+//! - If the role has no guarantee of any scarce resource, the task must fit into all the guarantees
+//!   that the role has, and the victim's role keeps all its guarantees.
+//! - A scarce resource without a guarantee is limited in proportion. On an agent with 4 CPUs and 4
+//!   GB, a guarantee of 2 CPUs makes room for up to 2 GB.
+//! - With `--role-sorter priority`, a higher weight than that of the victim's role is enough,
+//!   unless the role is itself preemptible.
 
 use mezzo_types::{ResourceName, Resources, Scalar, role_and_ancestors};
 

@@ -15,8 +15,8 @@ use mezzo_types::{Principal, Resources};
 use super::memory::list_bytes;
 use crate::FILTER_DURATION_MAX;
 
-/// Memory budget of each principal, in bytes: enough for 100 frameworks that decline 50,000 agents
-/// each.
+/// Memory budget for the decline filters of each principal, in bytes: enough for 100 frameworks
+/// that decline 50,000 agents each. Beyond it, new filters expire after at most 5 s.
 const BYTES_MAX: usize = 256 << 20;
 
 /// Maximum duration of a new decline filter while the principal's filters exceed their memory

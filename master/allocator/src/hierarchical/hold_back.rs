@@ -4,6 +4,9 @@
 //! an agent could wait forever. If a demand is passed over for some time only because offers are
 //! too small, an agent is held back for it. The hold lasts until the agent has enough free
 //! resources, the demand ends, or a timeout expires. After a timeout, another agent is tried.
+//!
+//! With the default `--hold-back`, the wait and the hold each last 30 s, and the next agent is
+//! tried 30 s later. The cooldown of an agent keeps the small tasks from starving in turn.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,4 +1,11 @@
 //! Decides when a demand preempts, and on which agent.
+//!
+//! A demand preempts once it has waited for `--preempt-after` without an offer that fits; smaller
+//! offers do not matter. Each demand waits on its own, so a task that fits nowhere does not delay
+//! the role's other tasks.
+//!
+//! A search examines 64 agents at a time, and chooses the agent with the fewest victims. Nothing is
+//! evicted unless the framework will get an offer that fits as a result.
 
 use mezzo_types::Now;
 

@@ -4,6 +4,15 @@
 //! [`AllocatorConfig::rescind_after`](crate::AllocatorConfig). Each stated demand examines the
 //! agents of the stale offers, oldest first. Nothing runs unless there are both such offers and
 //! demands.
+//!
+//! A framework that hangs would otherwise keep its offers, and receive more. An offer is rescinded
+//! only if the demand's framework holds no offer that fits, may get these resources, and finds
+//! enough in the agent's stale offers and free resources together. That framework gets the agent at
+//! once, regardless of the allocation order. The former holder is not offered the same resources
+//! for 5 s. A demand searches at most once a second.
+//!
+//! Offers count against quota limits and against the headroom for guarantees. An offer of one agent
+//! is still never rescinded to allow a task on another agent; `--offer-timeout` ends such offers.
 
 use mezzo_types::{AgentId, Now, OfferId};
 

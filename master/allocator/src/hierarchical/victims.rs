@@ -1,4 +1,8 @@
 //! Chooses the offers and containers that make room for a demand on one agent.
+//!
+//! Offers are taken back first. Victims belong to a preemptible role or one of its sub-roles, and
+//! use no persistent volume. The roles with the lowest weight come first, and within them the
+//! newest containers.
 
 use std::time::Duration;
 

@@ -4,6 +4,8 @@
 //! client's preferences changed, the agents are considered for that client alone. The other clients
 //! have already declined the free resources or cannot use them. The cost of an event therefore
 //! depends on what it affects, not on the number of agents times frameworks.
+//!
+//! Mesos instead scans all agents every second.
 
 use std::collections::BTreeMap;
 

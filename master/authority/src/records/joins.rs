@@ -11,9 +11,12 @@ use super::{Change, Records};
 use crate::Evidence;
 use crate::error::{AuthorityError, Result, below};
 
-/// Maximum number of machines, which limits the records that a stolen agent token can create.
+/// Maximum number of machines, which limits the records that a stolen agent token can create. With
+/// very long names, fewer machines fill the 256 MiB for all records, so a leaked token must be
+/// revoked at once.
 const MACHINES_MAX: usize = 100_000;
-/// Maximum number of a user's keys. Removing the user adds each key to every daemon's roster.
+/// Maximum number of a user's keys. Removing the user adds each key to every daemon's roster. Each
+/// computer has a key, and `mezzo logins revoke` makes room.
 const LOGINS_MAX: usize = 100;
 
 type Keys = BTreeMap<Holder, Fingerprint>;

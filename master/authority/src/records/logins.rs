@@ -10,7 +10,7 @@ use super::{Change, CiLogin, Records, not_found};
 use crate::error::{AuthorityError, Result, below};
 
 /// Maximum number of an owner's CI logins. Ended logins count while they are in every daemon's
-/// roster.
+/// roster. That lasts until a day after the expiry, or until the revocation is deleted.
 const CI_LOGINS_MAX: usize = 50;
 
 /// A view of the records at one time.

@@ -1,4 +1,11 @@
 //! Removes machines and users, and revokes their keys.
+//!
+//! Sessions and tokens for agents end with a removal, and stay invalid if the name is added again.
+//! Revoking one computer also ends all browser sessions of its user. A leader whose disk is full
+//! refuses removals. `mezzo master leave` alone revokes nothing.
+//!
+//! An agent that has not joined with a token has no record here. To lock it out, an operator denies
+//! its principal `register_agents`, restarts the masters, and marks the agent gone.
 
 use std::time::Duration;
 

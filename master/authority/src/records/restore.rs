@@ -6,6 +6,17 @@
 //! - refuses the sessions of users, and the logins that the backup lacks
 //! - repeats the removals that the roster of a surviving machine shows
 //! - holds all users until such a machine has reported, or an operator admits them
+//!
+//! Root on a master does not wait, and a cluster of one machine always needs the operator. After
+//! the first survivor, users wait up to 15 s for the other machines. A survivor that was cut off
+//! knows only the removals until then.
+//!
+//! Newer machines keep their access until their certificates expire, unless a roster revokes them.
+//! `mezzo cluster rm --force` locks them out, but cannot check an address for typos. Rules in an
+//! operator's own ACLs still apply to a newer user's certificate.
+//!
+//! A roster keeps the latest 10,000 revocations whose certificates have expired. After the restore
+//! of a very old backup, keys with an older revocation work again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

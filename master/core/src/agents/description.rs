@@ -22,7 +22,8 @@ use crate::tasks::{ExecutorKey, completed_views, described_view};
 const REQUESTS_MAX: usize = 64;
 
 /// Maximum number of completed tasks that a new leader requests from all agents together. About as
-/// many fit into its history.
+/// many fit into its history. The number is divided equally among the agents, which report their
+/// newest tasks.
 const COMPLETED_MAX: usize = 100_000;
 /// Maximum number of completed tasks that a new leader requests from one agent. An agent keeps no
 /// more.

@@ -17,6 +17,10 @@
 //! A graceful drain begins with a wait, during which frameworks get inverse offers and move their
 //! tasks. The agent gets no `Drain` until the wait ends, so REACTIVATE_AGENT can cancel the drain.
 //! `move_timeout` is set only during the wait.
+//!
+//! A repeated drain replaces all settings. A drain or a reactivation of a disconnected agent takes
+//! effect when the agent returns; Mesos refuses such a reactivation. A framework that neither moves
+//! its tasks nor declines the inverse offer delays the drain until the deadline.
 
 use std::time::Duration;
 

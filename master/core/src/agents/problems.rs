@@ -10,11 +10,12 @@ use mezzo_types::{AgentId, AgentProblems, Now};
 use crate::input::LinkId;
 use crate::master::Master;
 
-/// Rate of reports on one connection. An agent checks its machine only every few seconds.
+/// Rate of reports on one connection. An agent checks its machine only every few seconds. Beyond
+/// the rate, the connection is closed, and the agent reconnects.
 const REPORT_RATE: Rate = Rate { per_second: NonZeroU64::MIN, burst: 60 };
 
 /// Maximum number of agents whose problems keep their messages. The conditions of all agents must
-/// fit into the queue of a scheduler that subscribes.
+/// fit into the queue of a scheduler that subscribes. Further problems refer to the agent's log.
 const DESCRIBED_AGENTS_MAX: usize = 1000;
 
 impl Master {

@@ -1,5 +1,8 @@
 //! The lists of unreachable and gone agents are pruned by age and by number, as Mesos prunes its
 //! registry.
+//!
+//! The master thereby forgets that an agent was marked gone, so that agent can return with its id
+//! and its tasks.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

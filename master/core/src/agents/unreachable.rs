@@ -1,5 +1,9 @@
 //! Marks agents unreachable when they are silent or disconnected for too long. They wait in a
 //! rate-limited queue, and can still return while queued.
+//!
+//! The master kills no task. It reports `TASK_UNREACHABLE`, or `TASK_LOST` to a framework that is
+//! not partition-aware. Such a framework can thus get `TASK_RUNNING` after `TASK_LOST`. The id of
+//! an unreachable task stays in use, and a kill takes effect when the agent returns.
 
 use std::sync::Arc;
 

@@ -4,6 +4,9 @@
 //! The rules are those of Mesos 1.11 (`docs/framework-rate-limiting.md`, `Master::consume`),
 //! applied to calls. Mesos throttles only messages from the old drivers, not HTTP frameworks. Mezzo
 //! replies to a queued call only after it has processed the call.
+//!
+//! A call that is rejected for using another framework's id does not count, so a caller cannot use
+//! up another framework's limit.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -21,7 +24,7 @@ use crate::refusal::Refusal;
 use crate::timers::Timer;
 
 /// Default and maximum number of calls queued for one rate limit. Each queued call keeps its
-/// message in memory.
+/// message in memory. A further call gets 503, and its framework gets an ERROR event.
 pub const WAITING_MAX: usize = 100_000;
 
 /// Maximum memory of the calls queued for one rate limit, in bytes. All API requests share one

@@ -18,13 +18,13 @@ use crate::frameworks::{Framework, Frameworks, has_capability};
 use crate::output::Output;
 use crate::refusal::{Refusal, conflict};
 
-/// Maximum number of connected frameworks with the capability. Each change of an agent costs work
-/// for each of them.
+/// Maximum number of connected frameworks with optimistic offers. Each change of an agent costs
+/// work for each of them. A further subscription or update is refused.
 const SUBSCRIBERS_MAX: usize = 64;
 /// Minimum time between two rounds of events.
 const INTERVAL: Duration = Duration::from_millis(50);
 /// Maximum number of (agent, role) pairs in the events of one round, so that a round takes
-/// milliseconds.
+/// milliseconds. The other agents follow in later rounds.
 const ROUND_WORK_MAX: usize = 4096;
 
 /// The parts of the master that know the unused resources: those that are free or offered.

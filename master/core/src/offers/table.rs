@@ -12,7 +12,7 @@ use crate::frameworks::{Framework, Frameworks};
 
 /// Limit on the sum of [`Offer::excess_bytes`] over the offers to all frameworks of one principal.
 /// The limit per framework does not bound that memory, because a principal can subscribe thousands
-/// of frameworks.
+/// of frameworks. At the limit, its frameworks get no large offer until they answer a large offer.
 const PRINCIPAL_BYTES_MAX: usize = 8 * EXCESS_BYTES_MAX;
 
 /// An outstanding offer.

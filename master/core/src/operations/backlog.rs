@@ -15,7 +15,8 @@ use super::Operation;
 use crate::refusal::{Refusal, conflict};
 
 /// Maximum number of a principal's pending operations on one agent. The value allows a large
-/// ACCEPT.
+/// ACCEPT. An operation is pending until the agent confirms it, and the calls of operators count
+/// too.
 const PENDING_OPERATIONS_MAX: usize = 3000;
 
 /// Size of a principal's pending operations on one agent at which the master refuses the next

@@ -2,6 +2,15 @@
 //!
 //! A resize is an operation, but unlike the other operations it is not speculative. Until the agent
 //! answers, the task holds the larger of its old and new amounts, so that either outcome fits.
+//!
+//! A resize needs no offer, never moves the task, and does not wait for room. It obeys quotas. A
+//! task with reserved and unreserved parts changes its unreserved part first. Revocable tasks and
+//! tasks of custom executors cannot be resized.
+//!
+//! Each successful resize sends `TASK_RUNNING` with the field `size`, so a task with 16
+//! unacknowledged updates cannot be resized. Nothing acknowledges the updates after `mezzo run
+//! --detach`. If a master or the agent fails meanwhile, the task ends up with either size, and the
+//! call can be repeated.
 
 mod plan;
 

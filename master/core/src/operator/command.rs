@@ -16,6 +16,29 @@ use crate::size;
 
 /// A command from an operator. Unless noted otherwise, the reply is [`Answer::Done`] after the
 /// commit.
+///
+/// # Add an operator call
+/// `git grep -iE 'reactivate_?agent|Reactivate\b'` shows all places that handle a small example.
+/// The agent's calls are in `proto/mezzo/v1/agent.proto` and `agent/src/api/operator.rs`.
+///
+/// 1. Add the type and the arguments to `Call` in `proto/mezzo/v1/master.proto`, with Mesos' names
+///    and numbers. An addition of Mezzo gets a number from 10001, and a row in
+///    `tests/conformance/schema/additions.tsv`.
+/// 2. Handle the type in `master/src/api/operator.rs`, which serves HTTP and gRPC. Choose its
+///    action in `permissions.rs` below that module, or define one in
+///    `crates/authorization/src/action.rs`.
+/// 3. Answer a call that reads in `reads.rs`, and omit the objects that the caller may not view.
+/// 4. Convert a call that changes state in `commands.rs`, and handle it in this file. Validate all
+///    of it before you change any state. Limit its fields in `master/core/src/size/commands.rs`.
+///    New stored data needs a new registry format (`masters/format.rs`).
+/// 5. Add a method in `sdk/src/operator/master`, and a subcommand in `cli/src/arguments.rs` that
+///    prints what it did. List the subcommand in a group in `cli/src/arguments/help.rs`.
+/// 6. In `master/core/src/tests`, test success, each refusal, and that the effect survives a change
+///    of leader. Add the command to `random.rs` there.
+/// 7. Add the call to `master/src/leader/tests/every_field.rs`, and run the suite `stress`. Add it
+///    to `tests/e2e/security/endpoint_access.rs` and that test's table. Add a conformance vector
+///    (`tests/conformance/README.md`).
+/// 8. Describe the call in its proto comment, from which the reference of calls is generated.
 #[derive(Debug, Clone, PartialEq)]
 pub enum OperatorCommand {
     /// UPDATE_WEIGHTS: unlisted roles keep their weights.

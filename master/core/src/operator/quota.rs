@@ -34,7 +34,8 @@ const QUOTAS_BYTES_MAX: usize = 4 << 20;
 const GUARANTEED_NAMES_MAX: usize = 1000;
 
 /// Maximum number of resources, tasks, executors, frameworks and offers that one UPDATE_QUOTA
-/// scans. The master repeats the whole scan for each role in the call.
+/// scans. The master repeats the whole scan for each role in the call. The limit allows about 300
+/// roles in a cluster with 1000 agents and 10,000 tasks.
 ///
 /// A call with a single role is always allowed.
 const WORK_MAX: usize = 5_000_000;

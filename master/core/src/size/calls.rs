@@ -21,7 +21,7 @@ const RECONCILED_MAX: usize = 100_000;
 pub(crate) const ACKNOWLEDGEMENTS_MAX: u32 = 256;
 
 /// Maximum number of operations, and of launched tasks, in one ACCEPT. Each becomes a message to
-/// the agent.
+/// the agent. The tasks of LAUNCH and of `LAUNCH_GROUP` count separately.
 const OPERATIONS_MAX: usize = 10_000;
 
 /// Maximum length of a list of roles to revive or suppress. It is higher than the limit on a

@@ -6,7 +6,9 @@ use crate::operator::OperatorCommand;
 use crate::refusal::{Refusal, too_large};
 
 /// Maximum size of a command in the replicated log, in bytes. Each kind of registry record has a
-/// lower limit of its own, so a single record always fits.
+/// lower limit of its own, so a single record always fits. The limit also bounds the placements of
+/// one COMMIT, and one update of weights, quotas or the maintenance schedule. It suffices for a
+/// schedule with 45,000 machines.
 pub const COMMAND_BYTES_MAX: usize = 8 << 20;
 
 /// Checks that an operator command is small enough for the replicated log.

@@ -31,7 +31,8 @@ const REPORTED_FRAMEWORK_BYTES_MAX: usize = 4 << 20;
 pub(crate) const USED_RANGES_MAX: usize = 5000;
 
 /// Maximum memory that the tasks in one message from an agent may take once decoded. A correct
-/// agent never reports more than half of this amount.
+/// agent never reports more than half of this amount. The master ignores a single task that takes
+/// more than half, as it does a malformed task.
 const REPORTED_TASKS_BYTES_MAX: usize = 512 << 20;
 
 /// Maximum number of tasks and executors in one registration. An agent limits itself to 16,000. The

@@ -18,7 +18,8 @@ pub(crate) const EXECUTOR_BYTES_MAX: usize = 1 << 20;
 /// labels.
 pub(crate) const TASK_DESCRIPTION_BYTES_MAX: usize = 256 << 10;
 
-/// Maximum total size of the tasks in one ACCEPT. One agent must checkpoint them together.
+/// Maximum total size of the tasks in one ACCEPT. One agent must checkpoint them together. The
+/// tasks that do not fit get `TASK_ERROR`.
 ///
 /// Each launch carries a copy of the FrameworkInfo. These copies have a separate limit of the same
 /// size.

@@ -21,7 +21,8 @@ use crate::validation;
 
 /// Maximum number of (removed framework, top-level role) pairs for which the master tracks the
 /// resources still in use on a registering agent. Further pairs are ignored. The limit is needed
-/// because these records are not charged to any principal's memory budget.
+/// because these records are not charged to any principal's memory budget. The master may offer
+/// resources that the tasks of ignored pairs still use.
 const HOLDERS_MAX: usize = 100;
 
 impl Master {

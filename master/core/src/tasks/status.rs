@@ -48,7 +48,8 @@ pub(crate) fn lost_or(partition_aware: bool, precise_state: TaskState) -> TaskSt
 
 /// Maximum size of a status that the master stores in full, for the API view (the copy of the state
 /// that serves reads) and for frameworks that resubscribe. The stored copy of a larger status is
-/// truncated.
+/// truncated. It keeps the state, the reason and the start of the message; the framework still gets
+/// the full update.
 pub const STATUS_BYTES_MAX: usize = 16 << 10;
 
 /// Truncates a large status to its essential fields and the start of its message.

@@ -1,5 +1,10 @@
 //! The output of a task, with its times. The service `Logs` in `agent_service.proto` documents the
 //! fields.
+//!
+//! The master relays one page at a time, and stores nothing. The tab merges the pages of up to 50
+//! active and 500 ended tasks (`web/src/logs`). It widens the shown period only as far as every
+//! task has been read, so the view has no gaps. It reads eight tasks at once, nearest to that
+//! period first, so most old tasks cost no request.
 
 use futures::{Stream, StreamExt, stream};
 use mezzo_proto::v1::agent::logs_client::LogsClient;

@@ -10,7 +10,8 @@ use parking_lot::Mutex;
 use super::error::PrepareError;
 
 /// Maximum number of unfinished calls of one principal. It is half of a connection's HTTP/2
-/// streams, so slow downloads cannot keep a scheduler from renewing its lease.
+/// streams, so slow downloads cannot keep a scheduler from renewing its lease. The roles get shares
+/// of this number, and further calls get `UNAVAILABLE`.
 const CALLS_MAX: usize = 512;
 
 /// The shares of the top-level roles, for each principal with unfinished calls.

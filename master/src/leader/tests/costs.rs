@@ -1,4 +1,4 @@
-//! The costs of a takeover (`docs/development/costs.md`). The test is here, because the leader loop
+//! The costs of a takeover (`docs/develop/testing.md`). The test is here, because the leader loop
 //! joins the core, the detector and the cluster network.
 
 use std::net::Ipv4Addr;

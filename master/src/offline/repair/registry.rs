@@ -1,4 +1,7 @@
 //! Drops invalid registry records and reports the consequences for tasks and frameworks.
+//!
+//! A lost agent or task is restored when the agent reconnects, and a lost framework when it
+//! subscribes with its id.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,8 @@
 //! Lookups: from a name to the addresses and ports of its instances.
+//!
+//! A task on the host's network has its agent's address. If that is 127.0.0.1, bridged clients get
+//! their gateway's address. A bridged task has its own address on the same agent, and its agent's
+//! address elsewhere. A task on a CNI network has its own address.
 
 use std::net::IpAddr;
 

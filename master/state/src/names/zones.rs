@@ -5,6 +5,10 @@
 //! second principal appears. A *bound* zone has a configured owner instead.
 //!
 //! A framework that only an agent has reported is a member of no zone.
+//!
+//! The owner also has the names below `FRAMEWORK._frameworks.mezzo.internal` and
+//! `FRAMEWORK.l4lb.thisdcos.directory`. Without authentication, the claimed principal counts. A
+//! framework without a principal then gets a bound zone while the owner has no such framework.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -4,6 +4,9 @@
 //! of their start times. A summary is reused until its page changes. The summaries give the total,
 //! and identify the few pages that can hold the newest or oldest tasks. The master therefore needs
 //! no index, which would slow down every launch.
+//!
+//! The first use of a filter visits every task. Other orders than the start time must visit every
+//! match, so they are available only for a limited number of tasks.
 
 use std::cmp::{Ordering, max_by, min_by};
 use std::collections::VecDeque;

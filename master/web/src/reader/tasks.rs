@@ -15,7 +15,7 @@ use crate::content::{Amounts, Labels, shortened};
 use crate::query::{Column, Ids, Window};
 
 /// Maximum number of tasks that are sorted by another column than the start time. Such an order
-/// needs a visit to every task for each update.
+/// needs a visit to every task for each update. More tasks are sorted by start time.
 const SORTED_MAX: usize = 20_000;
 /// Maximum number of ports in a row. A task can hold thousands of ports.
 const PORTS_MAX: usize = 8;

@@ -9,7 +9,7 @@ use super::{Baseline, check_service};
 use crate::framework::Probe;
 
 const IDLE_CONNECTIONS: usize = 10_000;
-/// Memory that one idle connection may take, in bytes: see `docs/reference/limits.md`.
+/// Memory that one idle connection may take, in bytes.
 const MEMORY_PER_CONNECTION: u64 = 16 * 1024;
 
 #[tokio::test]

@@ -27,7 +27,7 @@ fn database_outlives_its_machine_and_then_its_disk() -> Result<()> {
     })
 }
 
-/// Follows `docs/operations/retire-machine.md`. Orders fail while the database is stopped.
+/// Follows `docs/operate/maintenance.md`. Orders fail while the database is stopped.
 fn retire_machine(shop: &mut Shop) -> Result<()> {
     let visitors = shop.start_visitors(shop.machines.routers())?;
     let agent = shop.agent_of_database()?;
@@ -42,7 +42,7 @@ fn retire_machine(shop: &mut Shop) -> Result<()> {
     visitors.check_no_failure()
 }
 
-/// Follows `docs/operations/dead-disk.md`. Only the orders after the last backup are lost.
+/// Follows `docs/operate/failures.md`. Only the orders after the last backup are lost.
 fn recover_from_dead_disk(shop: &mut Shop) -> Result<()> {
     // A pause only delays the orders.
     let backup = shop.customers.wait_until_served()?;

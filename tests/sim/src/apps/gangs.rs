@@ -4,6 +4,18 @@
 //! - `gang-starts`: after the faults, each run of a gang that fits succeeds, also if it is evicted
 //!   or drained and has no retries.
 //! - `reservation-ends`: no reservation outlasts the runs.
+//!
+//! The gangs have random sizes in four roles, and some do not fit. A gang reserves resources after
+//! one minute instead of ten. A run has four phases:
+//!
+//! 1. Three bursts have faults and `GANG_ACTIONS`. Three calm minutes follow each burst.
+//! 2. Users try ten more actions without faults.
+//! 3. Each gang gets new runs: with guarantees, evictions and a drain, then under quota limits, and
+//!    then without limits.
+//! 4. The empty cluster gets one situation of `endings`. There a gang must start within 24 s.
+//!
+//! This tier does not check the order of runs, restores no backup, and does not tell the scheduler
+//! of a refused call. It has no packets or names, so no command waits for its peers.
 
 mod endings;
 

@@ -1,5 +1,7 @@
 //! `gang-whole`: one call launches all tasks of a gang, and they run in part only for a bounded
 //! time. A task that has succeeded is not missing.
+//!
+//! That time is 30 s, or until 180 s after the last fault.
 
 use std::collections::{BTreeMap, BTreeSet};
 

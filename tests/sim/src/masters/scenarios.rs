@@ -1,6 +1,10 @@
 //! Scripted scenarios for a group of masters, without random faults. They cover sequences of events
 //! that random runs rarely reach, and crashes at specific fault points. The invariants are checked
 //! as in every run.
+//!
+//! `World::scenario` creates a group with a stable leader, `run_until` waits for a condition, and
+//! `settle` clears all faults and waits until the masters agree. Run the scenarios with `cargo test
+//! -p mezzo-tests-sim scenarios`.
 
 mod crashes;
 mod elections;

@@ -2,6 +2,10 @@
 //!
 //! The record exists from before the call `Mount` until after the call `Unmount`, so a crash leaks
 //! no mount. No call is abandoned: an `Unmount` could otherwise overtake a slow `Mount`.
+//!
+//! A mount that fails, or takes more than 2 minutes, fails the task with the plugin's message.
+//! While an unmount hangs, the task is `TASK_KILLING`, so it leaves its routes and no other writer
+//! starts. After a restart, the agent unmounts the volumes of all tasks that have ended.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;

@@ -2,6 +2,24 @@
 //!
 //! The name that a plugin sees contains the role, so all agents agree on a volume's owner without
 //! any shared state.
+//!
+//! That name is `mezzo_ROLE_NAME`. In the role, each byte other than `a-z`, `0-9` and `-` becomes a
+//! dot and two hexadecimal digits. Each driver has these keys:
+//!
+//! - `mountDirectory`: the directory below which the plugin mounts its volumes. It must have the
+//!   mode 700. The agent creates it, and hides it from tasks.
+//! - `socket`: the plugin's Unix socket. By default, the agent searches `/run/docker/plugins`, and
+//!   the files in `/etc/docker/plugins` and `/usr/lib/docker/plugins`. Only root may have access to
+//!   the socket, because its callers bypass all grants.
+//! - `grants`: entries with `roles`, `options` and `allowedOptions`. The roles are exact names, or
+//!   `any`; `"*"` is only the default role. An allowed option has a list of values, or `any` for a
+//!   word of letters, digits, `_`, `.` and `-`.
+//! - `existingVolumes`: volumes that keep their name, each with its role, such as `{photos: shop}`.
+//!   To take over a volume of Docker or of another role, stop its tasks, and list it on every
+//!   agent.
+//!
+//! Options have no effect on a volume that the plugin already knows. On a machine without systemd,
+//! run `mount --make-rshared /` first, or tasks without an image can keep an unmounted disk busy.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};

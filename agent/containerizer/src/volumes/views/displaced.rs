@@ -17,7 +17,8 @@ use super::inode::{Inode, Lookup, Ownership};
 use super::manifest::Version;
 use super::staging::{Staging, split};
 
-/// Number of waiting and replaced entries at which a volume gets no more deliveries.
+/// Number of waiting and replaced entries at which a volume gets no more deliveries. Its tasks then
+/// start with a warning.
 pub(super) const DISPLACED_MAX: usize = 1024;
 
 const DISPLACED: &str = "displaced";

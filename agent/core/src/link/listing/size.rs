@@ -1,5 +1,5 @@
 //! [`Size`]: the sizes and counts of a registration message, for which the master has limits. See
-//! `master/core/src/size/registrations.rs` and `docs/reference/limits.md`.
+//! `master/core/src/size/registrations.rs`.
 
 use mezzo_proto::internal::v1::{AgentToMaster, Register};
 use mezzo_proto::{decoded_size, v1};

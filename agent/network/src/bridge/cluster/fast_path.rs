@@ -1,8 +1,16 @@
-//! Decides which packets eBPF forwards (`docs/decisions/0005-fast-path.md`).
+//! Decides which packets eBPF forwards (`docs/develop/decisions.md`).
 //!
 //! Only containers without a filter and without bandwidth limits get a hop, and only peers without
 //! a fence, so the fast path has no policy of its own. A packet needs the hops of both its
 //! addresses, so both directions of a flow take the same path.
+//!
+//! The host still handles mapped ports, other networks, IPv6, fragments, and packets with IP
+//! options, an expired TTL or a size above the MTU. It handles all packets from the agent's end
+//! until the agent has reached a master again; open connections continue.
+//!
+//! `tcpdump` on a container's link misses the packets of the fast path, so run it inside the
+//! namespace. A container that gets a filter while it runs has untracked connections. Those with a
+//! denied peer pause until the container itself sends a packet.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

@@ -3,6 +3,16 @@
 //! A container that allows only some roles has a chain, with one rule for the set of each role and
 //! a last rule that counts and drops. Sets and chains change through netlink. Only a change of the
 //! settings needs the program `nft`.
+//!
+//! - The chain exists before the container's command starts. It drops without an answer, so a
+//!   client whose address has not arrived yet succeeds when TCP retransmits. The counter restarts
+//!   with the agent.
+//! - Replies, mapped ports and established TCP connections pass. A UDP flow ends when its address
+//!   leaves the set. Tasks on other networks, and IPv6 addresses, are in no set.
+//! - A filter checks only what its container receives. Two containers on different machines that
+//!   both send to each other's address and port therefore see replies, and get through.
+//! - Health checks and `mezzo port-forward` connect inside the namespace, and never meet the
+//!   filter.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;

@@ -6,6 +6,14 @@
 //!
 //! A container that gets a listed address nevertheless is a *borrower*. A [`Fence`] keeps its
 //! packets from these peers.
+//!
+//! The protection begins with the master's mark, so it does not cover the first 2 to 10 s of an
+//! absence. An agent that stays registered while its stream of updates keeps failing gets no mark
+//! at all. Only the order of the free list protects in these cases, and a reboot loses that order.
+//!
+//! No launch fails because of a quarantine. A new or reinstalled machine does not know the earlier
+//! owners of its addresses, so all its containers are fenced from the peers that were absent when
+//! it joined.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;

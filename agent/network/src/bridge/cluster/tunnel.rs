@@ -3,6 +3,14 @@
 //! The link learns nothing. Each peer has a route to its subnet, a neighbour entry for the route's
 //! next hop, and a forwarding entry that leads from the neighbour's MAC address to the peer's
 //! machine. All are derived from the subnet.
+//!
+//! The MTU is the smallest MTU of all agents minus 50, and at most 1500. Running containers learn a
+//! smaller MTU through ICMP from their own host. Two clusters on one machine need different ranges
+//! and ports.
+//!
+//! `tunnel.nft` exists before the link. It cannot stop an attacker who forges a machine's address
+//! between the machines, nor a task with `NET_RAW` or `NET_ADMIN` on the host's network. Both can
+//! send packets in the name of any task.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;

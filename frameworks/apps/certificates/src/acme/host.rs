@@ -26,7 +26,9 @@ const HOURLY_FAILURES_MAX: usize = 4;
 const AWAITED_FAILURES_MAX: usize = 2;
 /// Maximum length of a stored error. It may quote the response of any web server.
 const ERROR_CHARS_MAX: usize = 500;
-/// Maximum number of kept certificates. Renewals need one place, and each further authority two.
+/// Maximum number of replaced certificates that a host keeps until they expire. Renewals need one
+/// place, and each further authority two. Beyond the limit, the oldest certificate is forgotten,
+/// and cannot be revoked.
 const KEPT_MAX: usize = 16;
 
 #[derive(Clone, Default, Serialize, Deserialize)]

@@ -10,9 +10,10 @@ use super::{Acme, Host};
 use crate::Job;
 use crate::records::{Journal, host_key};
 
-/// Maximum number of hosts with a record. The top-level groups get shares of this number.
+/// Maximum number of hosts with a record. The top-level groups get shares of this number. At the
+/// limit, the certificates of removed routes are deleted, and then new hosts get no certificate.
 const HOSTS_MAX: usize = 2000;
-/// Maximum number of jobs that run at the same time.
+/// Maximum number of jobs that run at the same time. Renewals go first, and failed hosts last.
 const JOBS_MAX: usize = 4;
 
 /// The hosts that routes need a certificate from ACME for, with their tenants.

@@ -1,5 +1,10 @@
 //! The authority's rate limits, and each tenant's share of them. The scheduler counts by itself,
 //! because the authority would refuse all tenants alike.
+//!
+//! Renewals and reissues do not count toward the weekly limit, and never wait for new hosts.
+//!
+//! Open orders count toward the weekly limit. The certificates of other ACME clients are unknown,
+//! and do not count.
 
 use std::collections::BTreeMap;
 use std::fmt;

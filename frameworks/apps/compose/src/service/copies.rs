@@ -1,5 +1,14 @@
 //! The read-only copies of local files and directories. A copy is part of the definition if it
 //! fits. Otherwise it becomes an image with the same files and modes, which the service mounts.
+//!
+//! The largest copies become images, named `PROJECT-files-NAME`, until the rest fits. They are kept
+//! and counted like other built images. Files have the mode 0444 or 0555, and directories 0755. A
+//! link becomes a copy of its target, which must be within the directory. `.dockerignore` does not
+//! apply.
+//!
+//! The files of an image belong to root, so a large config cannot have `uid`, `gid`, or a `mode`
+//! that hides it. A large file in `volumes` needs `:ro`, because it may be a database. A writable
+//! directory never becomes an image.
 
 use std::path::{Path, PathBuf};
 

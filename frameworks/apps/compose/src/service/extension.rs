@@ -1,4 +1,7 @@
 //! `x-mezzo`, which is merged into the definition.
+//!
+//! Its lists are appended to the translated lists. A route leads to the first port of `ports` or
+//! `expose`, unless it has a `portIndex`.
 
 use mezzo_apps_model::{ignored_settings, similar_key};
 use serde_json::Value;

@@ -1,4 +1,7 @@
 //! `healthcheck`. The scheduler takes the missing fields from the image.
+//!
+//! `disable: true` and the test `NONE` also turn the image's check off, and `x-mezzo.healthChecks`
+//! replaces both. Jobs have no checks.
 
 use mezzo_apps_model::{DockerCheck, HealthCommand, Patch};
 

@@ -1,4 +1,15 @@
 //! Decides between an app and a job, and translates restarts, replicas and dependencies.
+//!
+//! A service becomes a job that runs once for each release if another service awaits its
+//! completion, or if it has `mode: replicated-job`. A service with `restart: "no"` that is stored
+//! as such a job stays a job. A scheduled job runs with a release only if another service awaits
+//! it. An app and a job cannot turn into each other; the user removes the service first.
+//!
+//! `on-failure:N` and `max_attempts` limit the restarts of all replicas together.
+//!
+//! `service_started`, `links` and `volumes_from` wait until one instance of the new release has
+//! started. `service_healthy` waits until all its instances are ready, and that service never
+//! completes.
 
 use std::collections::BTreeSet;
 

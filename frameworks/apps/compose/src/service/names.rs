@@ -1,4 +1,18 @@
 //! The names under which other services reach a service, as Docker and Swarm give them.
+//!
+//! Each name also resolves as `NAME.NETWORK`, with Docker's name of the network. Names may have
+//! dots and underscores, and case does not matter. A change of its names restarts a service. With
+//! one replica, the replica's names lead to the stable address, and the service's name is its host
+//! name.
+//!
+//! A name of the own project hides the same name of other projects, so `db` never leads to a
+//! stranger's database. An alias such as `api.example.com` hides the outside name only within its
+//! network, and only for addresses and MX records. With `network_mode: bridge`, other projects
+//! resolve only the names of containers.
+//!
+//! Container ids, the names of Swarm's tasks and reverse lookups do not resolve. `dns` has no
+//! effect, because the agents' `--dns-resolvers` apply. The role's other apps use
+//! `SERVICE.GROUP.mezzo.internal`.
 
 use std::collections::BTreeSet;
 

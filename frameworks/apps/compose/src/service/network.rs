@@ -1,4 +1,11 @@
 //! The networks of a service.
+//!
+//! A service with `network_mode: host` or `none` has no segment, and reaches other services only
+//! through their published ports. Jobs and `mezzo app run` have the segments of their service.
+//!
+//! A service whose networks are all internal resolves no outside names. Its connections to the
+//! internet, to the cluster's machines, to published ports and to tasks on the host's network are
+//! refused at once.
 
 use std::collections::BTreeSet;
 

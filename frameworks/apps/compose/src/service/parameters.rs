@@ -1,4 +1,8 @@
 //! The keys that become Docker parameters, which are the long options of `docker run`.
+//!
+//! `pids_limit` has no effect, because the agent's `--pids-limit` applies. Only the `sysctls` of
+//! the service's own namespaces apply. Without `shm_size`, `/dev/shm` may take half of the
+//! machine's memory, and its files count as the service's memory.
 
 use mezzo_apps_model::{App, Container, Docker, Parameter, defaults};
 use mezzo_types::{ContainerRequest, is_container_sysctl};

@@ -1,5 +1,13 @@
 //! `ports` and `expose`. As in Swarm, a published TCP port is open on the routers, wherever the
 //! instances run. A port that the cluster cannot open stays private.
+//!
+//! The routers never open 80, 443 or Mezzo's own ports for an entry. UDP, `mode: host`, an entry
+//! with an address, and the ports of a job use the agent's port, about which each `apply` decides
+//! again. A private port has no host port.
+//!
+//! A range is opened as a whole or not at all. `8000-8010:80` takes the first port of the range. On
+//! `mezzo dev`, an entry without a published port gets any free port, and an entry for loopback
+//! works from 1024 to 32000.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;

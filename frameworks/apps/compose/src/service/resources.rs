@@ -1,4 +1,8 @@
 //! CPUs, memory and GPUs.
+//!
+//! As in Docker, a limit keeps no room. A limit below the default reservation is also the
+//! reservation. Busy services share the processors in proportion to their reservations. For GPUs,
+//! `all` or a missing `count` means one GPU.
 
 use mezzo_apps_model::defaults::{COMPOSE_CPUS, MEM_MB};
 use mezzo_apps_model::{Limit, Patch};

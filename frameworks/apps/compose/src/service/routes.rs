@@ -1,4 +1,15 @@
 //! The routes of `--route`. The stored definition remembers them, so every checkout finds them.
+//!
+//! The default port is the first TCP port of `ports`, then of `expose`, and then the lowest port of
+//! the image's `EXPOSE`. An HTTP route skips 22 and 443. A new `https://` route needs ACME for its
+//! host, or a secret.
+//!
+//! The routers need a host port, so the first route to a port replaces the instances, and so does
+//! the removal of its last route. A new `--route` moves its URL from any service of the file, and a
+//! route in the file takes its place too. If a service outside the file has the URL, `apply` asks
+//! for `--prune`.
+//!
+//! A rollback keeps a route, unless it undoes the release that added the route or its host port.
 
 use std::collections::BTreeMap;
 

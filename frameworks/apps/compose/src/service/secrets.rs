@@ -1,4 +1,8 @@
 //! A service's `secrets` and `configs`.
+//!
+//! A secret is stored as `compose/GROUP/NAME`, and a new value restarts its services. `uid` and
+//! `gid` apply as in Swarm: if only one is set, the other is 0. Without both, the file belongs to
+//! the service's user.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

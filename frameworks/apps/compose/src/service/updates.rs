@@ -1,4 +1,11 @@
 //! The order of updates, and Swarm's `deploy.update_config`.
+//!
+//! A service always stops first if it has a fixed port of its agent, or writes to a path of its
+//! agent or to a volume of one replica. `parallelism` is the number of instances that stop at once,
+//! by default 1. `x-mezzo.upgradeStrategy` replaces these rules. A drain starts the replacement
+//! first.
+//!
+//! A single replica that stops first gets no spare, unless it has `x-mezzo.spare`.
 
 use mezzo_apps_model::{OnFailure, ProjectMount, Seconds, UpgradeFields, defaults};
 

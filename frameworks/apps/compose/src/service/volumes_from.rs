@@ -1,4 +1,7 @@
 //! `volumes_from`, with which a service takes over the mounts of other services.
+//!
+//! Only the listed mounts are shared, so an image's `VOLUME` must be listed too. A service with
+//! replicas cannot take over an anonymous volume.
 
 use mezzo_apps_model::PathId;
 

@@ -1,4 +1,7 @@
 //! The number of instances that one metric asks for.
+//!
+//! The load is the mean over the ready instances. With the run-queue delay, each step down removes
+//! a tenth of the instances, while the delay is below half of the target.
 
 use std::fmt;
 

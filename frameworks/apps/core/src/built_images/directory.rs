@@ -1,4 +1,7 @@
 //! The agents that can keep images, and the choice among them.
+//!
+//! The holders of the previous image of the same name are preferred, because they have most of its
+//! layers. A holder may have any architecture.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};

@@ -13,10 +13,11 @@ use super::{ImageError, StoredImage};
 use crate::store::{Snapshot, Store, Table, encode, hashed_name};
 use crate::{index, tenant};
 
-/// Number of images of a top-level role. It allows 100 apps with 50 versions each.
+/// Number of images of a top-level role. It allows 100 apps with 50 versions each. At the limit,
+/// the images of old releases give way, and then the build fails.
 const IMAGES_MAX: usize = 5000;
-/// Number of source hashes that lead to one image. Sources differ without changing the image if
-/// the Dockerfile does not copy them.
+/// Number of source hashes that lead to one image. Sources differ without changing the image if the
+/// Dockerfile does not copy them. Beyond the limit, the oldest sources are built again.
 const SOURCES_MAX: usize = 8;
 /// Size with which a blob counts at most, so that no answer of an agent makes the sums overflow.
 const BLOB_BYTES_MAX: u64 = 1 << 40;

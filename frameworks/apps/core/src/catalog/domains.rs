@@ -1,5 +1,12 @@
 //! The owners of host names: the masters, and the roles to which administrators have assigned
 //! domains or TCP ports. A wildcard domain assigns `ROLE.DOMAIN` to each role.
+//!
+//! The innermost assignment counts, and includes the role's subroles. It leaves the routes of other
+//! roles working, but once removed, those routes cannot return, not even in a rollback.
+//!
+//! No route may have a master's name or address. Its subdomains, `localhost` and other IP addresses
+//! need an assignment. Other names of the masters, such as that of a load balancer, are unknown
+//! here, so an administrator should assign them to a trusted role.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;

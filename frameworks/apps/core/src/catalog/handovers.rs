@@ -3,6 +3,9 @@
 //!
 //! The definitions have the new addresses at once. A *handover* is the difference between them and
 //! the addresses that are served.
+//!
+//! A new path on another app's host waits too, and so does the removal of a pruned app. An app that
+//! `/v2` removes loses its addresses at once. A promotion ends a handover early.
 
 use std::collections::{BTreeMap, BTreeSet};
 

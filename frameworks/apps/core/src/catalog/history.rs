@@ -9,7 +9,7 @@ use mezzo_builds::BuiltImage;
 use crate::store::encode;
 
 /// Size of an app's versions above which the oldest are dropped. It keeps an app within 50 KiB of
-/// memory.
+/// memory. The group versions that contain a dropped version are dropped too.
 const BYTES_MAX: usize = 32 << 10;
 /// Number of versions that are kept regardless of their size, so that large apps can be rolled back
 /// too.

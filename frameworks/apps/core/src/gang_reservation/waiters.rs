@@ -3,6 +3,11 @@
 //! Other frameworks may take whatever the gang frees. The gang therefore gives way only to a task
 //! that could then start. A task can also wait for a reason that no listing shows, so it gets only
 //! a short *turn*, and further turns ever more rarely.
+//!
+//! These tasks take precedence: the instances and volumes of apps, the nodes and hooks of services,
+//! the steps of operations, the jobs of deployments and of `mezzo app run`, a job that has waited
+//! without a task since the gang's run was requested, and a job within the unused guarantee of
+//! another role. The scheduler needs `view_services` to learn of waiting nodes.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

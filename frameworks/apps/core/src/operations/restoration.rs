@@ -1,4 +1,9 @@
 //! The volumes that a snapshot gives to a project or an app.
+//!
+//! A restore is refused while a task of the set is on a silent agent, because that task may still
+//! accept writes. Volumes that the snapshot lacks keep their data, and the new volumes must join
+//! them on their agent. Apps whose volumes do not exist yet wait for the restore. A restore reads
+//! only the storage of the role that gets the volumes.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,7 @@
 //! The definitions that a snapshot keeps, so that a restore can create its apps.
+//!
+//! They include variables and files, but no values of secrets. The set's own apps come first. If an
+//! app does not fit, the backup succeeds with a warning.
 
 use mezzo_apps_model::backup::{DEFINITIONS_FORMAT, DataSet, SnapshotDefinitions};
 use mezzo_apps_model::{App, PathId};

@@ -1,4 +1,9 @@
 //! The times at which sets are backed up.
+//!
+//! A schedule covers its whole set. If no scheduler was running at the scheduled time, one late
+//! backup follows. A backup that fails after it has paused or stopped an app waits for the next
+//! scheduled time, because each attempt interrupts the apps. Only a change of `keep` in an existing
+//! schedule shortens the retention.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -2,6 +2,14 @@
 //!
 //! A task of an app can write either to the old volumes or to the new volumes, never to both: the
 //! switch needs a set without tasks, and is stored in one batch with the end of the standstill.
+//!
+//! A move reserves the new volumes with the set's CPUs and memory, fills them while the apps run,
+//! stops the set, and transfers the last changes through a snapshot. The agents need no connection
+//! to each other. Mezzo never returns to the old volumes by itself after the switch, because the
+//! new volumes may have writes.
+//!
+//! A pause ends early if its time is over, if a frozen task must stop, or if the agent dies. That
+//! snapshot is never committed.
 
 use std::sync::Arc;
 

@@ -1,4 +1,8 @@
 //! The questions that an operation asks before it stops the apps of a set.
+//!
+//! An operation first waits for the end of the set's jobs, up to the launch timeout. It fails if an
+//! app has used up its restarts, because those tasks would not start again. A scheduled backup
+//! pauses the set instead if a stop would lose the files of a `VOLUME`.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;

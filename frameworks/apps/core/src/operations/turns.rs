@@ -1,4 +1,7 @@
 //! The order in which the operations of one project or app run.
+//!
+//! If an instance stays down, the waiting moves and backups that would stop further instances of
+//! its app fail.
 
 use std::collections::BTreeSet;
 

@@ -2,6 +2,9 @@
 //!
 //! A migration that has filled a database says nothing about the next database. Each file therefore
 //! repeats the completions whose basis no longer exists.
+//!
+//! The *basis* consists of the app's volumes, and of the code and volumes of its direct and
+//! indirect dependencies. Code is the image, the command, the variables and the files.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +18,7 @@ use crate::workload::Workload;
 use crate::workloads::Workloads;
 
 /// Maximum numbers of apps in a basis, and of volumes for each app. Each write of a workload's
-/// record repeats its basis.
+/// record repeats its basis. Changes of further apps and volumes repeat nothing.
 const APPS_MAX: usize = 32;
 const VOLUMES_MAX: usize = 8;
 

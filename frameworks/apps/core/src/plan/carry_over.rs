@@ -4,6 +4,14 @@
 //! into records, and rewrites the service's stored versions in the same batch. Restarts and
 //! rollbacks therefore need no rules of their own. A scheduler of 0.2 cannot read these versions,
 //! so it holds the service.
+//!
+//! This includes the kept volumes of scaled-down and pruned services, but no app with
+//! `--persistent-volume`. The volumes of several replicas get `perReplica`, even if the file lacks
+//! that key.
+//!
+//! A Compose file replaces the running task. If only another app mounts the volume, the task keeps
+//! running, and the volume cannot grow until the task ends. A service that a backup of the masters
+//! lacks, and whose file was applied before its agent returned, waits for another `apply`.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};

@@ -3,6 +3,11 @@
 //! A new digest is a new release, so a plan depends on the registries' answers. The shell
 //! authorizes a first plan, answers its query, and plans again. The settings of the chosen images
 //! take a further round.
+//!
+//! A denied login or a missing tag refuses the change. A silent registry fails only a pull, and a
+//! gang with a new name. For other new names without an answer, and for `/v2`, one task starts
+//! first, and its digest is written into the existing versions, so that clients see no change. A
+//! new name takes the digest that another service of the file already has.
 
 use std::collections::{BTreeMap, BTreeSet};
 

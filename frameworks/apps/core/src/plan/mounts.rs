@@ -1,5 +1,15 @@
 //! Rules for the mounts of one project. They apply only to the apps whose mounts or places change,
 //! so that an existing problem never blocks its own repair.
+//!
+//! These changes are refused, also in a rollback:
+//!
+//! - Connecting volumes on two agents, or excluding a volume's agent by a constraint.
+//! - `UNIQUE` or `MAX_PER` without room for the replicas that share a volume.
+//! - Sharing a volume between an ordinary container and a privileged container or a task without an
+//!   image.
+//! - Another role or another value of `perReplica` for a volume.
+//!
+//! One request must not give a volume different sizes or files.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,7 +23,8 @@ use crate::sets::VolumeSet;
 use crate::{ProjectVolume, VolumeId};
 
 /// Maximum number of mounts in all instances of a project. Each review of the project visits all
-/// these mounts, and no quota limits the instances that do not fit.
+/// these mounts, and no quota limits the instances that do not fit. An app counts with 1 to 1,024
+/// instances.
 pub(super) const PROJECT_MOUNTS_MAX: usize = 8192;
 
 /// A project as a draft would leave it.

@@ -1,5 +1,10 @@
 //! Rules that keep an app from taking a name of another owner. An app keeps the names that it
 //! already has.
+//!
+//! A new app must not have the same name below `.mesos` as another app, as `/web-shop` and
+//! `/shop/web` do. Within a group, that name must fit into 63 characters, because DNS would cut off
+//! the group. It also must not end with a longer group that exists: `/shop/pay-eu` would take the
+//! name of `/eu-shop/pay`.
 
 use mezzo_apps_model::{App, Invalid, PathId};
 use mezzo_types::dns_label;

@@ -1,5 +1,17 @@
 //! The return of a project: which apps get their earlier releases, which are removed, and which
 //! stay.
+//!
+//! Dependents return before their dependencies, unless the dependent fails or the dependency is
+//! down. The release's changes of routes and aliases are undone. A return is never returned itself.
+//!
+//! - A migration that has succeeded or is running stays, so the next `apply` does not repeat it.
+//! - An added app is removed, unless it has run with data. If it has worked, it runs until the
+//!   other apps have returned.
+//! - A removed app comes back with its kept volumes.
+//! - An app of which no earlier release has worked stays.
+//!
+//! A rollback without a number passes over restarts. A rollback in which all apps would stay is
+//! refused.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

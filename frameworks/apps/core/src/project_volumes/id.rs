@@ -11,7 +11,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::InstanceId;
 
-/// Maximum length of a persistence id, which must be a valid file name.
+/// Maximum length of a persistence id, which must be a valid file name. It leaves 199 bytes for the
+/// project's id and the volume's name. In the name, each byte other than a letter, a digit, `-` and
+/// `_` counts three times.
 const BYTES_MAX: usize = 255;
 /// The characters of a name that are percent-encoded.
 const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_');

@@ -1,5 +1,10 @@
 //! Tells the master which offers the waiting apps need, and asks whether a quota limit withholds
 //! those offers.
+//!
+//! Without a launch delay, a replacement waits for two syncs of the masters' log: one for the
+//! task's end with the new task, and one for the placement. The round that sees the end sends
+//! REVIVE at once, and waits at most 10 ms for the offers. That early REVIVE confirms nothing:
+//! after a crash, the next leader gets the unacknowledged update again.
 
 use mezzo_proto::v1::scheduler::Call;
 use mezzo_toolkit::WaitingTask;

@@ -1,4 +1,15 @@
 //! The beginning and the end of holds.
+//!
+//! - A failed adoption is not rolled back; the unknown tasks keep running.
+//! - An app that is newer than the backup runs until a user applies and adopts it, or removes it.
+//!   Only the routers that have kept their routes know its routes, and refuse those hosts and ports
+//!   to other groups.
+//! - An agent that returns late with unknown tasks holds their apps again.
+//! - The masters cannot wait for an agent that has joined after the backup. If that agent returns
+//!   with a database that has started empty meanwhile, the adoption names both tasks, and the user
+//!   kills one task.
+//! - While an agent is missing, no task starts on a volume on which no task has run since the
+//!   restore. `mezzo app volumes keep` ends that wait.
 
 use std::collections::BTreeSet;
 

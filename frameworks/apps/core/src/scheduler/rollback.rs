@@ -1,4 +1,11 @@
 //! Rollbacks of apps and returns of projects, on request or after a failure.
+//!
+//! A rollback of an app undoes its unfinished update, or else returns to the release that worked
+//! before. It has no canaries, runs no job, and is never rolled back itself. It also brings back
+//! the routes and aliases that an unfinished release has removed, unless that change involves other
+//! apps.
+//!
+//! If one app of a file without a common group fails, the other apps continue in a new deployment.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

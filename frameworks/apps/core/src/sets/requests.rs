@@ -1,4 +1,8 @@
 //! The requests with which users give up data, or choose between volumes.
+//!
+//! Replacing an instance gives its whole set empty volumes, and ends the active runs of the set's
+//! jobs. An old task on a cut-off agent must end before a new task gets its volumes. A deletion is
+//! refused while a definition mounts the volume, or an app of the project is held.
 
 use std::collections::{BTreeMap, BTreeSet};
 

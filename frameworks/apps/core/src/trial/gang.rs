@@ -1,4 +1,11 @@
 //! Places all tasks of a gang on the master's list of agents.
+//!
+//! A gang that would not fit the empty cluster is refused, even with force. Drained agents count.
+//! While an agent is unreachable, or no agent has joined, only the quota limits are checked. A
+//! rollback is not checked.
+//!
+//! An overdue gang is tried beside the apps on the active agents without maintenance. If it does
+//! not fit, it lets later runs pass, and gets its place back when it fits again.
 
 use std::collections::BTreeMap;
 

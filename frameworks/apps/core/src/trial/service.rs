@@ -12,7 +12,7 @@ use crate::workload::{Workload, min_healthy_in_update};
 use crate::workloads::Workloads;
 use crate::{Catalog, Goal, Instance, Plan, Transition};
 
-/// Maximum number of an app's instances that a trial places.
+/// Maximum number of an app's instances that a trial places. Further instances are accepted.
 const INSTANCES_MAX: usize = PROJECT_VOLUMES_MAX;
 
 /// An app as a plan would leave it.

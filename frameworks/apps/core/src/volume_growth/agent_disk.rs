@@ -1,4 +1,7 @@
 //! The disk of one agent, and the share of it that a team may hold in volumes.
+//!
+//! The share is three quarters of the `disk` that other teams leave, and of the space that other
+//! files leave on the file system. A new volume that does not fit goes to another agent, or waits.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,11 @@
 //! The conditions of an app's newest release.
+//!
+//! A release waits for the dependencies that the same change updates or scales, for the run of a
+//! dependency with `runOnDeploy`, for the end of a singleton or an app with data that the change
+//! removes, for its promotion, or for a decision after a failure.
+//!
+//! New settings, a cancelled deployment, and the removal or rollback of a dependency end no wait. A
+//! newer release takes over the waits for other apps.
 
 use std::collections::BTreeMap;
 

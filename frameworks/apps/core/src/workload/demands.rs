@@ -2,6 +2,23 @@
 //!
 //! The master chooses offers, rescinds offers and evicts tasks for these demands, so they must
 //! follow the checks in `launch`.
+//!
+//! An app asks for one offer for each waiting instance, and for 7 to 32 more to choose from. With
+//! `GROUP_BY`, or on more than 32 agents, a second demand asks for agents outside its most crowded
+//! groups or agents. An app gets all agents that fit if it runs on every agent, or if it has
+//! `GROUP_BY` and several instances wait.
+//!
+//! A role gets all free agents while it has more than 32 demands, or while no demand describes the
+//! need of one of its apps. That covers a rebalancing, a volume driver, a new volume on a
+//! particular kind of disk, a set without an agent, and an app that needs no resources.
+//!
+//! With `--preempt`, an instance evicts no task if the master cannot check that the instance would
+//! then start:
+//!
+//! - It needs a new volume on a PATH or MOUNT disk, or more than 64 fixed ports.
+//! - A constraint compares an attribute with a number, or excludes more than 30 values or more than
+//!   1,024 agents.
+//! - Starts of the app have failed twice on that agent within ten minutes.
 
 use mezzo_apps_model::App;
 use mezzo_proto::v1::scheduler;

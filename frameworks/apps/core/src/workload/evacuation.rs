@@ -1,4 +1,7 @@
 //! Instances whose agent is being drained, or whose machine is shutting down.
+//!
+//! These instances count as old, and the scheduler declines the inverse offer once they have left.
+//! Apps with volumes, jobs and apps with one instance per agent do not move.
 
 use mezzo_instances::Stop;
 use mezzo_toolkit::Operator;

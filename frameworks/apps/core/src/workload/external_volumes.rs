@@ -3,6 +3,12 @@
 //! 1. Each launch checks the [`VolumeWriters`](crate::volume_writers::VolumeWriters) of all apps.
 //! 2. A sole writer is never given up. Its instance stays until the master reports the end of its
 //!    task.
+//!
+//! These rules override `upgradeStrategy` and `unreachableStrategy`, unless the volume is `shared`.
+//! The wait for an unreachable writer outlasts a kill and the removal of its app, and ends when the
+//! masters forget the agent. Read-only mounts never wait. A job that writes to an app's volume runs
+//! only while the app has no instance, even if the app depends on that job. The rules do not cover
+//! apps that a restored backup lacks.
 
 use mezzo_apps_model::App;
 use mezzo_toolkit::Mismatch;

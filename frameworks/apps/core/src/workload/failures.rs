@@ -1,4 +1,8 @@
 //! Failed tasks of an app, and giving up.
+//!
+//! A limit rolls back only a release that has not worked yet. Otherwise it only ends the app's
+//! deployment. While the new release runs on another agent, the failures of one agent count once
+//! toward `maxFailures`.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
@@ -13,7 +17,8 @@ use super::failed_starts::AGENTS_MAX;
 use crate::instance::{message_of, state_name};
 use crate::{Instance, Task};
 
-/// Upper bound on `restart.attempts`, because the time of each failure is stored.
+/// Upper bound on `restart.attempts`, because the time of each failure is stored. A higher value
+/// counts as this number.
 const ATTEMPTS_MAX: u32 = 1000;
 /// Run time after which a task's failure is a new event, and not a failed start.
 const START_TIME: Duration = Duration::from_secs(60);

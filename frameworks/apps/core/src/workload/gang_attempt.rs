@@ -2,6 +2,20 @@
 //!
 //! Each attempt has new instances, and begins only when the workload has no instance. All instances
 //! of a gang therefore belong to one attempt.
+//!
+//! If the live and the successful ranks are fewer than the size, all ranks stop. A failure counts
+//! only when all tasks have ended.
+//!
+//! - A failed, late or unreachable task and a refused COMMIT use a retry. The job's launch delay
+//!   follows.
+//! - An eviction, a drain, a shutdown and a user's kill use no retry.
+//! - A lost COMMIT uses no retry, but uses the attempt's number, because it could still start
+//!   tasks.
+//! - A conflict uses neither.
+//!
+//! The ranks' names are published before the COMMIT, because the agents delay each command until
+//! they resolve. The token of an attempt is a hash with a key that only the leader's memory has,
+//! and is not stored.
 
 use std::time::Duration;
 

@@ -5,6 +5,8 @@
 //! 3. The launch enlarges the volumes.
 //! 4. When the new configuration works, the instance gives up the resources that it no longer
 //!    needs. Until then, they keep room for a rollback.
+//!
+//! A volume never shrinks, also in a rollback. A volume of the type `mount` cannot grow either.
 
 use std::collections::BTreeMap;
 

@@ -11,6 +11,14 @@
 //! The instance stores its place, and the scheduler keeps that room from all other apps. An
 //! instance with persistent volumes has its reservation instead; see `growth`. A replacement that
 //! mounts volumes of its project has a place only on their agent, and in the project's room.
+//!
+//! While the free resources do not cover all guarantees, a role beyond its own guarantee would not
+//! get the old task's resources back, so they are no place. The scheduler knows this only if it may
+//! view all roles. After the stop, another framework or a guarantee can still take the place; the
+//! app then stops no further instance.
+//!
+//! No place is kept while the old task is unreachable, because that task may never end. A kill, a
+//! removal, a machine's shutdown and the deadline of a drain wait for no place.
 
 use std::sync::Arc;
 

@@ -3,6 +3,9 @@
 //! A move begins only with an offer that fits, and then follows the rules of a drain. Each move
 //! goes from the most crowded agent to the least crowded agent, and only if that makes the
 //! distribution more even.
+//!
+//! Each move lowers the sum of the squares of the instances per group or, within a group, per
+//! agent, so the moves cannot form a cycle.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

@@ -4,6 +4,10 @@
 //!
 //! Less memory or CPU can break a task. Tasks therefore shrink in steps, and each step must last
 //! for `minHealthyTime`.
+//!
+//! Tasks grow at once, after the promotion of any canaries. The variables `MARATHON_APP_RESOURCE_*`
+//! keep their first values, and the scheduler undoes an operator's resize. Jobs, pods and apps with
+//! persistent volumes do not support the setting.
 
 use std::time::Duration;
 

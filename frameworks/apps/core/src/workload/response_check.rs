@@ -3,6 +3,16 @@
 //! The instances of the new release become available only while its verdict is good. Everything
 //! that waits for available instances thus waits for the verdict: the stop of old instances, the
 //! promotion of canaries, and the success of the release.
+//!
+//! A broken connection counts as 502, and a `GET` without a response in 5 s as 504. With few
+//! visitors, the update waits up to 10 s for the new release's first visitor, and up to a minute
+//! while all its visitors get errors. If both releases fail, the new release stays.
+//!
+//! An app that stops first is compared with the stored last responses of its old release. During a
+//! pause, the new instances get no requests while an old instance is ready.
+//!
+//! Nothing is judged without a ready old instance or without a router, in a rollback, or for a
+//! request to `/v2`. If the routers fall silent, their last report decides.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,5 +1,16 @@
 //! Scaling and rolling updates. The decisions depend only on the current instances, so a rollback,
 //! a forced update and a failover need no rules of their own.
+//!
+//! - A slot without a task of the current release launches while `maximumOverCapacity` has room.
+//! - An old instance that has never been ready stops at once.
+//! - A ready old instance stops if more instances are healthy than `minimumHealthCapacity` needs.
+//! - An old instance that fails its checks or is unreachable stops if its replacement is available,
+//!   or if the healthy instances and those that may recover exceed that minimum.
+//! - A suspect old instance never counts as healthy, and stops only for an available replacement.
+//!
+//! While a release waits for a condition, the old instances stay, and the stable release replaces
+//! those that fail. It also does so while the new release fails and the app is below its minimum
+//! capacity.
 
 use std::sync::Arc;
 

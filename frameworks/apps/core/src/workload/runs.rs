@@ -1,4 +1,7 @@
 //! The runs of a job.
+//!
+//! A waiting run uses the definition that the job has when the run's tasks start. A gang's run then
+//! keeps that definition for all attempts; only new `retries` and launch delays apply at once.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,7 +17,7 @@ use crate::Goal;
 use crate::context::Context;
 
 /// Maximum number of active runs. Runs that last longer than their schedule's period would
-/// otherwise accumulate.
+/// otherwise accumulate. At the limit, a manual run gets 409, and a scheduled run is skipped.
 const ACTIVE_MAX: usize = 32;
 /// Number of ended runs that are kept.
 const ENDED_MAX: usize = 20;

@@ -4,6 +4,14 @@
 //! takes the first unused volumes, and scaling down gives up the last used volumes, so each
 //! direction undoes the other. If an instance stops out of turn, for example because it has failed,
 //! [`put_first`] moves the other instances ahead of it.
+//!
+//! Among equal instances without volumes, an app from `mezzo app` stops the highest index first,
+//! unless it has `OLDEST_FIRST`. An app from `/v2` follows `killSelection`.
+//!
+//! Scaling up creates new volumes only when no stopped volumes are left. After a `wipe`, a stopped
+//! instance with its older data therefore takes the place of the wiped instance. To choose other
+//! volumes, a user scales up, and stops each unwanted instance with `DELETE
+//! /v2/apps/ID/tasks/TASK?scale=true`.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};

@@ -1,6 +1,14 @@
 //! The number of instances of an autoscaled app. It belongs to the workload's record and not to the
 //! definition, so a decision is neither a version nor a deployment, and neither `apply` nor a
 //! rollback undoes it.
+//!
+//! The number stays while a deployment replaces instances or waits for its promotion, and until the
+//! release has worked. `apply` starts a stopped app, unless its file has `instances: 0`. A minimum
+//! above 0 removes the idle time.
+//!
+//! A new release wakes a sleeping app, because only a running instance can show that the release
+//! works. If it is broken, requests fail until the rollback; with a canary, the old release starts
+//! too. A sleeping app reserves nothing.
 
 use std::time::Duration;
 

@@ -1,4 +1,8 @@
 //! Describes the instances on silent agents.
+//!
+//! Such an instance is `unknown`. It does not count as healthy, and a deployment's deadline waits
+//! for it. If the app changes meanwhile, the instance is killed when its machine answers. The
+//! deployment waits for that kill only if the app has persistent volumes or is a singleton.
 
 use mezzo_apps_model::Timestamp;
 use mezzo_apps_model::api::SilentAgent;

@@ -2,6 +2,10 @@
 //!
 //! Suspicion may be wrong, so it never stops the original. The spare takes the slot if the original
 //! ends or is given up, and stops once the original has been ready again for [`PROBATION`].
+//!
+//! A spare obeys constraints and quotas, and preempts no task. Its original still counts against
+//! the quota. If the machine still accepts connections, its agent may only be restarting, so all
+//! spares wait for 10 s.
 
 use std::time::Duration;
 

@@ -1,5 +1,14 @@
 //! Builds and releases under random faults, watched by the [stores](crate::image_stores).
 //! `MEZZO_SIM_SEED=N` runs only the seed N, and prints its messages.
+//!
+//! - `needed-stays`: a copy of a needed image is removed only if three other copies were made.
+//! - `three-copies`: after the faults, each image has exactly three copies on active agents. An old
+//!   release needs only one.
+//! - `recent-stays`: the image of a definition, or of a rollback's target, never gives way.
+//! - `unneeded-vanishes`: in the end, no agent has an image that no app needs.
+//! - `own-role`: no launch or download names the image of another role.
+//! - `two-copies`: a build succeeds only with two copies, unless only one agent is active.
+//! - `builds-end`: each repeated request to keep an image gets an answer.
 
 use std::ops::Range;
 use std::panic::catch_unwind;

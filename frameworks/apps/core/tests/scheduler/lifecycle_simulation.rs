@@ -1,5 +1,11 @@
 //! A project with the rules of Compose, under random files and faults. `MEZZO_SIM_SEED=N` runs only
 //! the seed N.
+//!
+//! - `report-kills-nothing`: an instance that never becomes healthy outlasts its deadline, and its
+//!   app is down.
+//! - `completed-stays`: no fault starts a completed instance again.
+//! - `stop-first`: without faults, an update never gives an index two tasks.
+//! - `always-reachable`: an app with a running instance has a backend, and no backend is stopping.
 
 use std::collections::BTreeSet;
 use std::ops::Range;

@@ -1,5 +1,11 @@
 //! Good and broken releases behind a router, under random faults. `MEZZO_SIM_SEED=N` runs only the
 //! seed N.
+//!
+//! - `errors-never-win`: while a router reports, a release that fails all requests is rolled back.
+//! - `old-stops-last`: without faults, such a release stops no old instance of an app that starts
+//!   first.
+//! - `good-release-stays`: a warm-up, a broken path and a silent router fail no release.
+//! - `verdicts-end`: no deployment keeps waiting for a verdict.
 
 use std::ops::Range;
 

@@ -1,4 +1,28 @@
 //! Random requests and faults. `MEZZO_SIM_SEED=N` runs only the seed N, and prints its messages.
+//!
+//! The core runs against `tests/scripted-master`, with crashes between any two effects. The checks:
+//!
+//! - `minimum-health`: after a stop, enough routed tasks were last reported as healthy.
+//! - `retries-apply`: an instance that fails a health check is not stopped below the minimum
+//!   health.
+//! - `withdraw-before-kill`: no routed task is killed.
+//! - `launch-once`: no task id is launched twice.
+//! - `one-owner`: a volume belongs to one index, and to one task at a time.
+//! - `no-data-lost`: an index keeps its volume, which never shrinks, until a user gives it up.
+//! - `replaced-for-good`: no task starts on the volume of an instance that a user has replaced.
+//! - `only-named`: a request for one app leaves the other app alone.
+//! - `rollback-works`: a rollback returns to a command that has served requests.
+//! - `scaling-stays`: no rollback changes the number of instances.
+//! - `restore-kills-nothing`: the same tasks run before and after a restore of the masters.
+//! - `certificate-before-redirect`: a site begins to redirect only while the routers have its
+//!   certificate.
+//! - `https-stays`: an HTTPS route that is new, or has redirected, never serves HTTP.
+//! - `switches-end`: every HTTPS route redirects once the routers have its certificate.
+//! - `claims-stay`, `claims-return`: a role keeps a host or port for seven days after its last
+//!   route, and can bring the route back, also at its limit.
+//! - `faults-stay`: a failing index delays no other index, and a broken agent fails no release.
+//! - `deployments-end`, `exact-instances`, `exact-size`: after the faults, all deployments end, and
+//!   the cluster has exactly the defined instances and reservations.
 
 use std::collections::BTreeSet;
 use std::ops::Range;

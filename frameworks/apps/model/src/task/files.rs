@@ -1,5 +1,14 @@
 //! The configuration files of a task. They travel as secret volumes, whose content neither masters
 //! nor agents keep.
+//!
+//! Files are read-only, and belong to the task's user unless `mezzo.fileOwners` names another
+//! owner. The default mode in an image is 0444, because many images switch to another user after
+//! their start. No mode lets other users of the host read a file. Line ends are not converted, and
+//! `base64: true` marks binary content.
+//!
+//! A definition without the key `mezzo` keeps the stored files, so `files: []` removes the last
+//! file. Each version stores its files, so an app with large files keeps only its last five
+//! versions.
 
 use std::collections::BTreeSet;
 

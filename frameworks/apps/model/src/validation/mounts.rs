@@ -1,4 +1,8 @@
 //! Rules for the mounts of a project's volumes. The rules for containers check their paths.
+//!
+//! An app with a mount gets no spares, and waits for its agent whatever its `unreachableStrategy`
+//! says. It cannot be a pod, run on every agent, or have persistent volumes, `autoscale`,
+//! `resizeInPlace`, a custom executor or the role `*`.
 
 use super::{AMOUNT_MAX, in_range, reservations, text};
 use crate::{App, Invalid, ProjectMount, check_volume_name};

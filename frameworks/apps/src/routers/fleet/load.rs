@@ -1,4 +1,7 @@
 //! The requests that wake an app, keep it awake, and scale it.
+//!
+//! While a router does not report, the number of instances can only rise, and no app falls asleep.
+//! A silent router is forgotten after an hour, and at a change of leader.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,4 +1,82 @@
-//! The content of `package.yaml`. `docs/services/package-format.md` describes each field.
+//! The content of `package.yaml`. `docs/databases/packages.md` describes each field.
+//!
+//! These rules complete that page.
+//!
+//! # Used and joined services
+//! A deployment waits for the service that a parameter of the type `service` names; `default: ""`
+//! makes the parameter optional. The profile `dev` creates a missing service as `NAME-PACKAGE`,
+//! with the same role, and with the same `image` if both lock files name the same image. A hook
+//! that runs with the `software` of a used service shows its files and variables to the managers of
+//! that service.
+//!
+//! With `inherit`, a list of fixed parameters, a new service joins the cluster of the other
+//! service, which needs `manage_services` for that service. A password comes from the other
+//! service's parameter of the same name, and any other value from its endpoint of that name. An
+//! update to `""` drops the link for good, and keeps the values.
+//!
+//! # Passwords and secrets
+//! The `plan` of a password makes the system accept `$NEW_PASSWORD`. It keeps `$OLD_PASSWORD` valid
+//! only if `$KEEP_OLD_PASSWORD` is `true`, which needs `overlap: true`, and removes any other
+//! value. The same plan changes a password, retires the old value, and undoes a cancelled change.
+//! So it must be idempotent, and work whichever value is in effect. After a restore of the masters,
+//! both variables can have the same value.
+//!
+//! `parameters.NAME` gets the new value when the plan has succeeded. No node restarts, so peers,
+//! checks and hooks need an account with a fixed password. A node that is down for maintenance
+//! misses the plan. If each node stores its own passwords, apply `passwords.NAME` at every start:
+//! the one or two values that the system must accept, the newest first.
+//!
+//! The endpoint `password` must be the password of clients. `app_secrets` must list no endpoint
+//! with an administrator's password. In an update, `gate` and `before_stop` already get the new
+//! value of a `secret`, and see the subject's next parameters as `new_parameters`.
+//!
+//! # Backups
+//! A plan `backup` with a `schedule` can use the storage of the service's parent role:
+//!
+//! ```text
+//! storage: {backups: backups, retention: backup_days, restore: parameters.restore}
+//! ```
+//!
+//! The plan runs when the parameter in `backups` becomes true, and after each change of the
+//! storage. The parameter in `retention` needs a `max`, which hooks get instead of its value after
+//! a restore of the masters.
+//!
+//! A task gets `STORAGE_ENDPOINT`, `STORAGE_REGION`, `STORAGE_CA_CERTIFICATE`, `STORAGE_BUCKET`,
+//! `STORAGE_PREFIX`, `STORAGE_ACCESS_KEY`, `STORAGE_SECRET_KEY` and `STORAGE_PASSWORD`. They are
+//! empty if the storage was removed, so that servers still start. Write only below
+//! `PREFIX/_PACKAGE`, and keep the keys out of the volume and the sandbox.
+//!
+//! # Nodes
+//! - A type's name has only lower-case letters, and indexes are never reused. A deletion stops the
+//!   types in reverse order.
+//! - An update adds nodes first, and removes nodes last. `scale_around_update` reverses that.
+//! - A hook and each sidecar get a further tenth of `cpus`. `hook_mem` defaults to 256 MiB. If any
+//!   server of a node exits, all are restarted.
+//! - A port that an update adds as `auto` is 0 until the node restarts. Mark a port's parameter as
+//!   `fixed` if peers rely on the port.
+//! - `ready` never kills a node, and should not start Java. A leader exits with 11 to set
+//!   `needs_recovery`, which the `recover` of a plan can use. A claim to lead ends when `ready`
+//!   exits with 0 or the server ends, but not when `ready` fails.
+//! - A node's `mode` is `restart` once it has been ready. Its `rack` is the agent's attribute
+//!   `rack`, or else its zone, or else `default`. Its `operation` is the operation that has passed
+//!   its gate and still acts on the node.
+//! - Rendered files are read-only. To change a file of a running server, keep it in `$DATA`, and
+//!   let a hook copy it there.
+//!
+//! # Hooks and plans
+//! - The server has never run on the volume during `init`, so `init` may delete what an earlier
+//!   attempt has left.
+//! - `gate` and `before_stop` run on a peer in a drain, because a draining agent starts no tasks.
+//!   `gate` also does so in a replacement, or if the subject is down.
+//! - A server that exits with 0 during `before_stop` or `decommission` is not restarted.
+//! - Without a `gate`, replacing or removing a node needs `--delete-data`.
+//! - `each` waits for nodes that are down, but omits nodes that have never started, and nodes on
+//!   draining agents. `any` prefers a ready node that does not lead.
+//! - A phase `remove` takes the matching node with the highest index, but only while all nodes are
+//!   ready and no change is unfinished.
+//! - A `schedule` has five fields, or six with leading seconds. An empty value turns it off.
+//! - A change of a hook restarts nothing. During a change of the package, hooks already get the new
+//!   software and the newest configuration.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -12,8 +12,9 @@ use super::{
 use crate::backups::BACKUP_PLAN;
 use crate::{PackageError, Values};
 
-/// Limits that bound the size of a service's record.
+/// Maximum number of the outputs that a package stores. It bounds the size of a service's record.
 const OUTPUTS_MAX: usize = 4;
+/// Maximum number of a package's tasks. It bounds the size of a service's record.
 const TASKS_MAX: usize = 128;
 
 /// Each check starts a shell, and a leader's name moves only with a check.

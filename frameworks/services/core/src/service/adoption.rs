@@ -1,5 +1,10 @@
 //! Ends a hold: the unknown tasks become the pods of their nodes, and a rolling update replaces
 //! them.
+//!
+//! Adoption removes no node, so it may raise a node count. A password that is set during the hold
+//! is published at once, and becomes the only valid value after the adoption. If a service that is
+//! newer than the backup has the name of a recorded service, adoption needs `force`, and a deletion
+//! reaches the newer tasks only after the recorded service is deleted with its data.
 
 use std::collections::{BTreeMap, BTreeSet};
 

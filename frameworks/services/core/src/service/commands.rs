@@ -11,8 +11,10 @@ use crate::plan::{Origin, Plan, Work};
 use crate::release::Layout;
 use crate::{Error, Operation, StepState, Values};
 
-/// Limits that keep a service's record within the masters' limit for a value.
+/// Maximum number of a service's nodes, and of its undeleted volumes. It keeps the service's record
+/// within the masters' limit for a value.
 const NODES_MAX: usize = 250;
+/// Maximum number of a service's unfinished plans, which its record contains.
 const PLANS_MAX: usize = 16;
 
 /// The highest index that keeps a node's name within a DNS label.

@@ -1,4 +1,9 @@
 //! Selects the endpoints that apps may refer to as `service://SERVICE/ENDPOINT`.
+//!
+//! Apps, jobs and pods can refer to the clients' password, to `app_secrets` and to each endpoint
+//! without a password, but not to client files. A task gets the values that are current when it
+//! starts, also after a rollback of its app. An app keeps its references if its author loses
+//! `view_service_secrets`.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,9 @@
 //! Decides which release each node runs. A node keeps its release until its own step of an update
 //! begins.
+//!
+//! A rollback goes back only once, and never to a package that lacks a present node type. If the
+//! rollback of a successful update fails, another rollback returns to that update. After a
+//! cancelled update, each node keeps its release.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

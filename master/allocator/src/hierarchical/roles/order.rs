@@ -1,4 +1,6 @@
 //! The allocation order of siblings, and tree traversal in that order.
+//!
+//! Quotas, reservations and decline filters apply in every order.
 
 use std::ops::ControlFlow;
 

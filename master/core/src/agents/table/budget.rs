@@ -5,6 +5,10 @@
 //! used up, the master drops the record of the idle agent that has been disconnected longest. If
 //! there is no such agent, the master rejects the new agent. A known agent that runs tasks is not
 //! dropped, and its record may grow until its principal uses twice the budget.
+//!
+//! A malicious agent can register many times, and so lock out the other agents of its principal.
+//! Each untrusted agent therefore needs its own principal. All unauthenticated agents count as one
+//! principal.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU64;
@@ -37,7 +41,7 @@ const NEW_BYTES_PER_SECOND: NonZeroU64 = NonZeroU64::new(12 << 20).unwrap();
 
 /// Maximum number of different custom scalar resource names among the agents of one principal. Each
 /// name slows down every allocation pass, because the allocator scans lists that hold a
-/// cluster-wide sum for each name.
+/// cluster-wide sum for each name. An agent that adds another name is rejected.
 const NAMES_MAX: usize = 1000;
 
 /// Returns the names of the agent's scalar resources, except for the standard resources such as

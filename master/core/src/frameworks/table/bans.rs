@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use mezzo_types::{FrameworkId, Principal};
 
 /// Maximum number of removed frameworks whose ids cannot be used again (Mesos:
-/// `--max_completed_frameworks`, default 50).
+/// `--max_completed_frameworks`, default 50). Beyond the limit, the master forgets an old id.
 const COMPLETED_MAX: usize = 10_000;
 
 /// The ids of removed frameworks, which are banned from reuse. Each ban gets a sequence number, so

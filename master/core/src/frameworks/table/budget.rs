@@ -9,6 +9,8 @@
 //! budget.
 //!
 //! A second budget limits the work that the frameworks of one principal cause in the allocator.
+//!
+//! All unauthenticated frameworks count as one principal.
 
 use mezzo_limits::{Budget, fits_share};
 use mezzo_proto::{memory_of, v1};
@@ -48,7 +50,8 @@ fn roles_bytes(info: &v1::FrameworkInfo) -> usize {
 
 /// Maximum sum of [`allocation_work`] over all frameworks of one principal. The allocator cannot
 /// pause while it checks one agent against all frameworks, so without a limit one principal could
-/// stall the master.
+/// stall the master. A demand counts too: 1, plus 1 for each resource and label, plus its
+/// constraints.
 const WORK_MAX: usize = 50_000;
 
 /// Estimates the allocator's cost of checking whether one agent can be offered to the framework.

@@ -11,7 +11,8 @@ use mezzo_types::{FrameworkId, Principal};
 
 use super::{Framework, Frameworks};
 
-/// Maximum number of disconnected frameworks per principal.
+/// Maximum number of disconnected frameworks per principal. Beyond it, the master removes the idle
+/// framework that has been disconnected longest.
 pub(crate) const DISCONNECTED_MAX: usize = 1000;
 
 /// Disconnected frameworks by the principal that subscribed them, in order of disconnection.

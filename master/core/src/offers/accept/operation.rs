@@ -23,7 +23,7 @@ const AGENT_BYTES_MAX: usize = 24 << 20;
 
 /// Maximum memory of a framework's unacknowledged operations. The same limit applies to a
 /// principal's operations on one agent, so that a single principal cannot use up
-/// [`AGENT_BYTES_MAX`].
+/// [`AGENT_BYTES_MAX`]. At a limit, further operations with an `id` get `OPERATION_ERROR`.
 const FRAMEWORK_BYTES_MAX: usize = 16 << 20;
 
 impl Master {

@@ -14,7 +14,8 @@ use crate::refusal::{Refusal, too_large};
 use crate::size::{resource_bytes, resource_lists, tasks_of};
 
 /// Maximum estimated work per ACCEPT, counted in resources scanned. This much takes about a tenth
-/// of a second.
+/// of a second. It allows about 200 RESERVE or CREATE operations, 150 DESTROY operations, or 3000
+/// tasks on an agent with 100 volumes. A larger call gets 413, and must be split.
 const WORK_MAX: usize = 1_500_000;
 
 /// Estimated number of times that one operation scans the agent's resources. Each resource named in

@@ -8,8 +8,8 @@ use crate::refusal::{Refusal, conflict, invalid};
 use crate::tasks::Task;
 use crate::validation;
 
-/// Maximum number of entries in a request. Each of the two resources may be split over a few
-/// reservations.
+/// Maximum number of resources and limits in one RESIZE. Each of the two resources may be split
+/// over a few reservations.
 const ENTRIES_MAX: usize = 32;
 
 /// Completes the refusal of a resize for the reply.

@@ -17,8 +17,32 @@
 //! | 6 | the keys and tokens of routers |
 //! | 7 | unconfirmed agents, and the segments of tasks and names |
 //!
-//! To add a command or field, follow `docs/checklists/registry-format.md`. This includes new fields
-//! of existing commands, which older masters would drop.
+//! # Add a command or field
+//! A new field of an existing command needs these steps too, because older masters would drop it.
+//!
+//! 1. Extend `proto/mezzo/storage/v1/registry.proto`. Never renumber or reuse a field. A record
+//!    without the new field must keep its old meaning.
+//! 2. Raise `NEWEST_FORMAT`, unless it was raised since the last release, and extend the table
+//!    above. Add a method to `Master` that compares `self.masters.format` with the new number.
+//! 3. Write the new data only if that method returns true. Until then, keep the old behaviour, or
+//!    refuse the call with an error that says what to upgrade. Outside the core, `Masters::format`
+//!    returns the committed format. Tell agents about the feature only after that commit, because
+//!    the next leader might otherwise lack the feature.
+//! 4. Apply the command to the core's `Registry` and to the store (`master/src/registry`). Both
+//!    must give the same state, because a restarted master loads the state that a follower has in
+//!    memory.
+//! 5. Limit the size of the new data in `master/core/src/size`, and explain the limit on its
+//!    constant.
+//! 6. Check that backup, restore and repair in `master/src/offline` keep the new data.
+//! 7. Record sample bytes with `MEZZO_RECORD=1 cargo xtask test conformance::records`. Never edit
+//!    existing cases, which prove that older data stays readable.
+//! 8. Test the old and the new format in the core. Then run `cargo xtask sim --tier 2 --count 2000`
+//!    and `cargo xtask test --suite upgrade`.
+//!
+//! # Drop an old release
+//! Raise `OLDEST_RELEASE` and `OLDEST_FORMAT`, and delete the guards of all formats up to
+//! `OLDEST_FORMAT`. Older data still opens: its first leader commits `OLDEST_FORMAT`, unless an
+//! older master runs.
 
 use mezzo_proto::storage::v1::command::Command as Kind;
 use mezzo_proto::storage::v1::{CommandBatch, MasterRecord, PutFormat, PutMasters};

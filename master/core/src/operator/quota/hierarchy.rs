@@ -1,4 +1,8 @@
 //! Guarantees across the levels of the role hierarchy.
+//!
+//! An offer must fit the limits of the role and of all its ancestors, and leave room in these
+//! limits for the guarantees of other sub-roles. An ancestor restricts only the resources that its
+//! quota names.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,23 @@
 //! Backups and the archive of WAL, during faults of the primary and of the storage.
+//!
+//! Backups run on the primary, and an update or a drain waits for them. One backup a week is full.
+//! A backup and its WAL expire when a later full backup is older than `backup_days`, so the bucket
+//! holds up to a week more. Each service that has had a name writes only to its own stanza.
+//!
+//! - A new primary archives the WAL that the old primary has left out, and keeps a sixteenth of
+//!   `disk` for that. A backup follows 30 s after a failover, or after the first failure to
+//!   archive.
+//! - A gap in the archive starts a backup. No copy can recover to the times from the gap until the
+//!   end of that backup, or to a time at which backups were off.
+//! - After a change of the storage, the servers follow without a restart. Older backups stay in the
+//!   old bucket.
+//! - `restore=NAME` takes the newest backup before `restore_time` among all services of that name,
+//!   and `restore=NAME/ID` only those of one service. Without a time or an id, several such
+//!   services are an error, because the newest may have started empty.
+//! - A recovery waits 75 s for WAL that a running source has yet to send. Without `restore_time`,
+//!   the copy can lack the source's last minute.
+//! - A copy keeps the passwords of other users, and the source's `ALTER SYSTEM` settings. Its
+//!   subscriptions are disabled, so that they take no changes away from the source.
 
 use std::process::Command;
 

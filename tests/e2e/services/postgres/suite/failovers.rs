@@ -1,4 +1,20 @@
 //! Faults of the primary.
+//!
+//! The primary renews its lease in etcd every 4 s. The lease lasts 20 s, which is Patroni's
+//! minimum. A replica is ready only while it follows the primary, and a failover would find a
+//! successor.
+//!
+//! - A primary that is cut off acknowledges no further commit. A paused primary can still answer
+//!   with old data. `pg_rewind` removes its unacknowledged commits; if that fails, the server
+//!   copies the new primary.
+//! - The primary keeps WAL of up to a quarter of `disk` for a replica that is down. Beyond that,
+//!   the plan `reclone` replaces the replica's data.
+//! - After the forced replacement of two members of etcd, the third continues alone. All three must
+//!   be replaced while the primary runs, because Patroni then no longer knows which replica is
+//!   complete.
+//! - With `synchronous=false`, a replica that is more than 16 MiB behind takes over only after the
+//!   forced replacement of the primary. A transaction with `synchronous_commit=off`, or one that is
+//!   cancelled while its commit waits, can be lost in any mode.
 
 use anyhow::{Context, Result, ensure};
 use mezzo_tests_harness::{

@@ -1,4 +1,8 @@
 //! The rules by which apps share hosts, paths and TCP ports.
+//!
+//! Apps with the same host and path share the requests, and need the same protocol and timeout. All
+//! routes of a host use one certificate. A TCP port belongs to one app. A host with a `tls://`
+//! route can have no route with a path, `https://` or `grpc://`.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;

@@ -2,6 +2,8 @@
 //!
 //! A claim is stored and counted from its first route on. Removing the route therefore needs no
 //! room, and neither does the rollback that brings the route back.
+//!
+//! Groups that share the scheduler's default role are not protected from each other.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;

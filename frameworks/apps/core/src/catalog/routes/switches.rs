@@ -3,6 +3,11 @@
 //!
 //! A switch is stored together with the definition that begins it, and deleted before the first
 //! redirect. A new leader therefore neither redirects early nor returns to HTTP.
+//!
+//! A new path is a new site, and never serves HTTP, unless it overlaps an HTTP route to the same
+//! port of the same app. The switch does not wait for a silent router, which serves only HTTP until
+//! it reconnects. Routers need no state of their own, because they get their certificates before
+//! their routes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,4 +1,8 @@
 //! The work of other authors that a plan overwrites.
+//!
+//! A Compose file may belong to another project of the same name if it has none of the group's
+//! services. The same holds for a file without `name` that comes from another repository or,
+//! without Git, from another path.
 
 use std::collections::BTreeMap;
 
