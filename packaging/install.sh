@@ -26,9 +26,9 @@ install_file() {
 
 install_all() {
     command -v systemd-sysusers >/dev/null ||
-        fail "cannot find systemd-sysusers; see 'Other service managers' in usr/share/doc/mezzo/install.md"
+        fail "cannot find systemd-sysusers; see 'Other service managers' in usr/share/doc/mezzo/docs/operate/install.md"
     version=$(usr/bin/mezzo --version) ||
-        fail "mezzo cannot run on this machine; see the error above, and the requirements in usr/share/doc/mezzo/install.md"
+        fail "mezzo cannot run on this machine; see the error above, and the requirements in usr/share/doc/mezzo/docs/operate/install.md"
     command -v nft >/dev/null || echo "warning: cannot find nft; install nftables if this machine will run tasks" >&2
 
     find usr -type f | while read -r file; do

@@ -1,4 +1,4 @@
-# Builds the files of a release, and attaches them to a draft (docs/development/releases.md).
+# Builds the files of a release, and attaches them to a draft (docs/develop/release.md).
 name: Release
 
 on:

@@ -1,4 +1,4 @@
-# Alert rules for one Mezzo cluster; see docs/operations/alerts.md. In metric names, "slave" means agent.
+# Alert rules for one Mezzo cluster; see docs/operate/monitoring.md. In metric names, "slave" means agent.
 groups:
   - name: mezzo-workloads
     rules:

@@ -1,4 +1,4 @@
-# Scrapes all daemons of one Mezzo cluster; see docs/operations/alerts.md.
+# Scrapes all daemons of one Mezzo cluster; see docs/operate/monitoring.md.
 # Replace 10.0.0.1 with the address of any master. Paths are relative to this file.
 global:
   scrape_interval: 10s

@@ -69,9 +69,9 @@
 
 #![warn(missing_docs)]
 
-/// Compiles the code samples in `docs/frameworks/schedulers.md` as doctests.
+/// Compiles the code samples in `docs/mesos/frameworks.md` as doctests.
 #[cfg(doctest)]
-#[doc = include_str!("../../docs/frameworks/schedulers.md")]
+#[doc = include_str!("../../docs/mesos/frameworks.md")]
 struct Guide;
 
 mod check;

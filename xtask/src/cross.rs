@@ -1,4 +1,4 @@
-//! Cross compilation for arm64 (`docs/development/arm64.md`).
+//! Cross compilation for arm64 (`docs/develop/testing.md`).
 
 use std::fs;
 use std::path::{Path, PathBuf};

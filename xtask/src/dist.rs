@@ -1,4 +1,4 @@
-//! `cargo xtask dist`: the files of a release (`docs/development/releases.md`).
+//! `cargo xtask dist`: the files of a release (`docs/develop/release.md`).
 //!
 //! - `programs`: builds the programs for Linux.
 //! - `linux`: the files that the Debian package and the tar archive install; `libraries` handles

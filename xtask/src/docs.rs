@@ -2,37 +2,41 @@
 //!
 //! The site has the layout of the repository, so the same relative links work in both.
 //!
-//! - `tutorial`: runs the commands of `docs/get-started.md`.
+//! - `manual`: collects the pages, and has `reference`, `limits` and `metrics` generate the rest.
+//! - `budgets`: checks the length of each page.
+//! - `command_lines`: checks the subcommands and flags of every `mezzo` command on the pages.
+//! - `links`: checks links and anchors in the built site.
+//! - `mentions`: checks the pages that source files name.
+//! - `tutorial`: runs the first commands of the page on containers, and checks the metrics.
 //! - `samples`: runs the commands of the README and of some guides.
 //! - `guides`: runs the commands of the guides that can share one cluster.
-//! - `command_lines`: checks the subcommands and flags of every `mezzo` command on the pages.
 //! - `alerts`: checks the alert rules with promtool.
-//! - `reference`: generates the reference pages from the code.
-//! - `metrics`: generates the list of metrics and checks it against the tutorial's cluster.
-//! - `links`: checks links and anchors in the built site.
 
 mod alerts;
+mod budgets;
 mod command_lines;
 mod guides;
+mod limits;
 mod links;
+mod manual;
+mod mentions;
 mod metrics;
 mod reference;
 mod samples;
 mod tutorial;
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
-use self::metrics::{AGENT, Catalog, MARATHON, MASTER, ROUTER, SERVICES};
+pub use self::manual::Manual;
+use self::manual::{COMMANDS, METRICS, SUMMARY};
+use self::metrics::{AGENT, Catalog, MASTER};
 use crate::cargo::{self, Cache};
 use crate::packages::{EXAMPLES, GUIDES, IMAGES};
 use crate::preflight::{Preflight, Requirement};
 use crate::{apt, host, prebuilt};
-
-const SUMMARY: &str = "docs/SUMMARY.md";
 
 /// Flags of `cargo xtask docs`.
 #[derive(Debug, clap::Args)]
@@ -63,89 +67,59 @@ pub fn run(options: &Options) -> Result<()> {
     build(&cargo::binaries()?, runs_samples)
 }
 
-/// Builds the site in `target/docs/book`, using the `mezzo` in the directory `binaries`.
-///
-/// # Errors
-/// When a page is not listed, a link is broken, or the tutorial, the samples, the metric catalogs
-/// or the alert rules do not match the binaries. Also when promtool rejects the alert rules.
+/// Builds and checks the site in `target/docs/book`, using the `mezzo` in the directory `binaries`.
 fn build(binaries: &Path, runs_samples: bool) -> Result<()> {
-    // The links in `SUMMARY.md` are relative to `docs/`. Make them relative to the repository's
-    // root, because the site has the layout of the whole repository.
-    let summary = read_source(SUMMARY)?.replace("](", "](docs/").replace("](docs/../", "](");
-    let pages = Vec::from_iter(between(&summary, "](", ")").map(Path::new));
+    let manual = Manual::assemble(&|| Command::new(binaries.join("mezzo")))?;
+    let pages = Vec::from_iter(between(&manual.summary, "](", ")").map(Path::new));
+
     check_listed(Path::new("docs"), &pages)?;
-    let generated = generate(binaries, &pages, runs_samples)?;
+    budgets::check(&manual.written)?;
+    command_lines::check(&manual.generated[COMMANDS], &manual.written)?;
+    mentions::check(|path| pages.contains(&Path::new(path)))?;
+    alerts::check_names(&manual.generated[METRICS])?;
     alerts::check().context("cannot verify packaging/prometheus")?;
 
-    let directory = cargo::target()?.join("docs");
-    if directory.exists() {
-        std::fs::remove_dir_all(&directory)
-            .with_context(|| format!("cannot remove {directory:?}"))?;
-    }
-    write(&directory.join("book.toml"), read_source("docs/book.toml")?)?;
-    write(&directory.join("src/SUMMARY.md"), &summary)?;
-    for page in &pages {
-        let appendix = generated.get(*page).map_or("", String::as_str);
-        write(&directory.join("src").join(page), read_source(page)? + appendix)?;
-    }
-
-    let mut mdbook = Command::new(prebuilt::MDBOOK.install()?);
-    mdbook.arg("build").arg(&directory);
-    cargo::run(mdbook)?;
-
-    let site = directory.join("book");
+    let site = render(&manual)?;
     for file in links::check(cargo::root(), &site, &pages)? {
         let content = std::fs::read(cargo::root().join(&file));
         write(&site.join(&file), content.with_context(|| format!("cannot read {file:?}"))?)?;
+    }
+
+    if runs_samples {
+        run_samples(binaries)?;
     }
     println!("{} pages: {}", pages.len(), site.join("index.html").display());
     Ok(())
 }
 
-/// Generates the text to append to each reference page, and checks the `mezzo` commands on the
-/// `listed` pages. With `runs_samples`, also runs the commands in the tutorial and the guides.
-fn generate(
-    binaries: &Path,
-    listed: &[&Path],
-    runs_samples: bool,
-) -> Result<BTreeMap<PathBuf, String>> {
-    let master = Catalog::read(MASTER)?;
-    let agent = Catalog::read(AGENT)?;
-    let scheduler = Catalog::parse(&read_source(MARATHON)?)?.table();
-    let services = Catalog::parse(&read_source(SERVICES)?)?.table();
-    let router = Catalog::parse(&read_source(ROUTER)?)?.table();
-    let metrics = format!(
-        "\n## Master\n{}\n## Agent\n{}\n## App scheduler\n{scheduler}\n## Service scheduler\n{services}\n## Router\n{router}",
-        master.table(),
-        agent.table()
-    );
-    alerts::check_names(&metrics)?;
-
-    let commands = reference::commands(&binaries.join("mezzo"), &[])?;
-    reference::check_recorded_commands(&commands)?;
-    command_lines::check(&commands, listed)?;
-
-    let pages = [
-        ("calls", reference::calls()?),
-        ("reasons", reference::reasons()?),
-        ("permissions", reference::permissions()?),
-        ("metrics", metrics),
-    ];
-
-    if runs_samples {
-        let scrapes =
-            tutorial::run(binaries).context("the commands in docs/get-started.md failed")?;
-        master
-            .check(&scrapes.master)
-            .with_context(|| format!("the exported metrics do not match the file {MASTER}"))?;
-        agent
-            .check(&scrapes.agent)
-            .with_context(|| format!("the exported metrics do not match the file {AGENT}"))?;
-        samples::run(binaries)?;
+/// Returns the directory of the site.
+fn render(manual: &Manual) -> Result<PathBuf> {
+    let directory = cargo::target()?.join("docs");
+    if directory.exists() {
+        std::fs::remove_dir_all(&directory)
+            .with_context(|| format!("cannot remove {directory:?}"))?;
     }
 
-    let path = |name| PathBuf::from(format!("docs/reference/{name}.md"));
-    Ok(pages.into_iter().map(|(name, text)| (path(name), text)).collect())
+    write(&directory.join("book.toml"), read_source("docs/book.toml")?)?;
+    write(&directory.join("src/SUMMARY.md"), &manual.summary)?;
+    for (path, text) in manual.pages() {
+        write(&directory.join("src").join(path), text)?;
+    }
+
+    let mut mdbook = Command::new(prebuilt::MDBOOK.install()?);
+    mdbook.arg("build").arg(&directory);
+    cargo::run(mdbook)?;
+    Ok(directory.join("book"))
+}
+
+fn run_samples(binaries: &Path) -> Result<()> {
+    let scrapes = tutorial::run(binaries)?;
+    for (catalog, scrape) in [(MASTER, &scrapes.master), (AGENT, &scrapes.agent)] {
+        Catalog::read(catalog)?
+            .check(scrape)
+            .with_context(|| format!("the exported metrics do not match the file {catalog}"))?;
+    }
+    samples::run(binaries)
 }
 
 /// Checks that `pages` contains every Markdown file below `directory`.
@@ -172,6 +146,13 @@ fn between<'a>(text: &'a str, open: &'a str, close: &'a str) -> impl Iterator<It
 fn read_source(path: impl AsRef<Path>) -> Result<String> {
     let path = cargo::root().join(path);
     std::fs::read_to_string(&path).with_context(|| format!("cannot read {path:?}"))
+}
+
+/// Returns the paths of the repository's files that match a pattern of Git.
+fn tracked_files(pattern: &str) -> Result<Vec<String>> {
+    let mut git = cargo::in_workspace("git");
+    git.args(["ls-files", "-z", pattern]);
+    Ok(cargo::read(git)?.split_terminator('\0').map(str::to_owned).collect())
 }
 
 /// Writes a file and creates its parent directories.

@@ -87,7 +87,7 @@ enum Command {
     /// Run the unit tests, simulations and end-to-end tests, or named suites
     Test(test::Options),
     /// Run tests or a command in a virtual machine with Debian's kernel and cgroup v2
-    /// (docs/development/vm.md)
+    /// (docs/develop/testing.md)
     Vm {
         /// Architecture of the machine that runs the command
         #[arg(long, default_value = "amd64", requires = "command")]
@@ -106,7 +106,7 @@ enum Command {
     Style,
     /// Lint the workflows, and new files in Python, shell, Go and TypeScript
     Languages,
-    /// Run the deterministic simulation (docs/development/simulation.md)
+    /// Run the deterministic simulation (docs/develop/testing.md)
     Sim {
         /// 1: the cores of masters and agents; 2: groups of masters with their replicated log; 3:
         /// the app scheduler with quotas; 4: gangs
@@ -126,10 +126,10 @@ enum Command {
         trace: bool,
     },
     /// Repeatedly kill the processes of a cluster under load (needs root;
-    /// docs/development/kills.md)
+    /// docs/develop/testing.md)
     Kills(kills::Options),
     /// Inject process, network and disk faults into three masters under load (needs root;
-    /// docs/development/outages.md)
+    /// docs/develop/testing.md)
     Outages(outages::Options),
     /// Build the eBPF object that ordinary builds embed
     BuildEbpf {
@@ -144,9 +144,9 @@ enum Command {
     /// Build the documentation site, check its links and run its tutorial
     Docs(docs::Options),
     /// Build the Debian package, the tar archive and the client for Windows
-    /// (docs/development/releases.md)
+    /// (docs/develop/release.md)
     Dist(dist::Options),
-    /// Run benchmarks and write docs/development/benchmarks.md
+    /// Run benchmarks and write docs/reference/benchmarks.md
     Bench(bench::Options),
 }
 

@@ -175,7 +175,7 @@ impl Session<'_> {
         // CI works in a clone, whose changes are lost.
         if has_passed && !self.is_partial && !preflight::is_ci() {
             match commit.and_then(|commit| History::record(suite, Pass::now(commit, duration)?)) {
-                Ok(()) => println!("Recorded the pass in {}; commit that file.", history::PAGE),
+                Ok(()) => println!("Recorded the pass in {}; commit that file.", history::FILE),
                 Err(error) => eprintln!("warning: the pass of {name} is not recorded: {error:#}"),
             }
         }

@@ -22,9 +22,9 @@ const COLORS: [RGBColor; 6] = [
     RGBColor(0x7f, 0x7f, 0x7f),
 ];
 
-/// Returns the path of `docs/internals/NAME`, independent of the working directory.
+/// Returns the path of `benches/plots/NAME`, independent of the working directory.
 pub fn docs_path(name: &str) -> PathBuf {
-    PathBuf::from(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/internals")).join(name)
+    PathBuf::from(concat!(env!("CARGO_MANIFEST_DIR"), "/plots")).join(name)
 }
 
 /// Draws a plot with logarithmic axes and a marker at each point.

@@ -204,11 +204,4 @@ mod tests {
             assert!(!point.when.is_empty());
         }
     }
-    #[test]
-    fn docs_list_the_same_points() {
-        let page = include_str!("../../../docs/development/kills.md");
-        let rows: Vec<&str> = page.lines().filter(|line| line.starts_with("| `")).collect();
-        let points = POINTS.iter().map(|point| format!("| `{}` | {} |", point.name, point.when));
-        assert_eq!(rows, points.collect::<Vec<_>>());
-    }
 }

@@ -11,7 +11,7 @@ use mezzo_types::ClusterRange;
 
 /// Length of the longest DNS name. Errors cut off a longer claim.
 const HOST_CHARS_MAX: usize = 253;
-const WIREGUARD: &str = "connect them with WireGuard (docs/operations/wireguard.md), and pass this \
+const WIREGUARD: &str = "connect them with WireGuard (docs/operate/network.md), and pass this \
     machine's WireGuard address as --ip";
 const COPY: &str = "if this machine is a copy of that machine, move its /etc/mezzo and \
     /var/lib/mezzo away, and join with a token";

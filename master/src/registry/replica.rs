@@ -50,7 +50,7 @@ pub(crate) enum ReplicaError {
         "this master was removed from the cluster; to add it again, delete its work directory \
          and run `mezzo master join`, which loses only its outdated copy of the registry; \
          if `mezzo cluster` set up this machine, follow \
-         docs/operations/cluster.md instead"
+         docs/operate/install.md instead"
     )]
     Removed,
     #[error(

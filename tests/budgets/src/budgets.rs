@@ -79,7 +79,7 @@ fn parse_count(line: &str) -> Result<(&str, u64)> {
 
 impl fmt::Display for Budgets {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "# The costs of operations; see docs/development/costs.md.")?;
+        writeln!(f, "# The costs of operations; see docs/develop/testing.md.")?;
         writeln!(f, "# Written by `{RECORD_COMMAND}`. A missing count is 0.")?;
 
         for (operation, Budget { platform, counts }) in &self.0 {

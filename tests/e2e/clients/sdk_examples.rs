@@ -110,7 +110,7 @@ fn documentation_matches_examples() {
         .split_once("async fn keep_running")
         .expect("the example should contain the definition");
     let (function, _) = function.split_once("\n}\n").expect("the definition should have an end");
-    assert!(include_str!("../../../docs/frameworks/schedulers.md").contains(function));
+    assert!(include_str!("../../../docs/mesos/frameworks.md").contains(function));
     let python = include_str!("../../../sdk/python/examples/service.py");
     let (_, class) =
         python.split_once("class Service").expect("the example should contain the definition");
@@ -211,7 +211,7 @@ fn executor_runs_tasks_over_http() {
 #[test]
 fn documented_executor_command_finishes_its_tasks() {
     let cluster = Cluster::start(Options::default()).expect("the cluster should start");
-    let page = include_str!("../../../docs/frameworks/executors.md")
+    let page = include_str!("../../../docs/mesos/frameworks.md")
         .replace("127.0.0.1:5050", cluster.address());
     let arguments = page
         .lines()

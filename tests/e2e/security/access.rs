@@ -258,7 +258,7 @@ fn agent_authenticates_operators_and_executors() {
 /// Tests the example in the documentation, because users copy it.
 #[test]
 fn documented_acls_allow_and_deny_as_described() {
-    let documentation = include_str!("../../../docs/security/acls.md");
+    let documentation = include_str!("../../../docs/operate/by-hand.md");
     let (_, rules) = documentation.split_once("## Rules").expect("the section should exist");
     let lines = rules.lines().skip_while(|line| !line.contains(r#""permissive": false,"#));
     let acls = format!("{{{}", Vec::from_iter(lines.take_while(|line| !line.is_empty())).concat());

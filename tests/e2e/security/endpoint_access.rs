@@ -1,6 +1,6 @@
 //! Calls every endpoint, call and service of master and agent three times: unauthenticated, as a
 //! principal without permissions, and as a principal with all permissions. The results must match
-//! the tables in `docs/security/endpoint-access.md`.
+//! the tables in `endpoint_access.md`.
 
 use std::collections::BTreeSet;
 use std::os::unix::fs::PermissionsExt;
@@ -121,7 +121,7 @@ impl Fixture {
 
     /// Sends a request to the master three times: unauthenticated, as `guest` and as an authorized
     /// caller. Returns the outcomes as a row of the access table in
-    /// `docs/security/endpoint-access.md`.
+    /// `endpoint_access.md`.
     fn master_row(
         &self,
         label: &str,
@@ -389,7 +389,7 @@ fn framed(message: &impl Message) -> Vec<u8> {
 }
 
 /// Calls each master endpoint and returns the rows of the access table in
-/// `docs/security/endpoint-access.md`. Read-only calls run first, because the mutating calls would
+/// `endpoint_access.md`. Read-only calls run first, because the mutating calls would
 /// change their results.
 fn master_table(fixture: &Fixture) -> Vec<String> {
     let mutations = mutating_calls(fixture);
@@ -584,7 +584,7 @@ fn operator_call_row(fixture: &Fixture, kind: Type, content: Option<&serde_json:
 }
 
 /// Calls each agent endpoint and returns the rows of the access table in
-/// `docs/security/endpoint-access.md`.
+/// `endpoint_access.md`.
 fn agent_table(fixture: &Fixture) -> Vec<String> {
     let address = fixture.cluster.agent_address();
     let state = request_to(address, "GET", "/state", &[("Authorization", OPS)], b"").json();
@@ -756,9 +756,9 @@ fn agent_grpc_rows(fixture: &Fixture, subscribe: &[u8]) -> Vec<String> {
     rows
 }
 
-/// Compares `table` with the table in this section of `docs/security/endpoint-access.md`.
+/// Compares `table` with the table in this section of `endpoint_access.md`.
 fn assert_documented(section: &str, table: &[String]) {
-    let page = include_str!("../../../docs/security/endpoint-access.md");
+    let page = include_str!("endpoint_access.md");
     let (_, text) =
         page.split_once(&format!("## {section}\n")).expect("the page should have this section");
     let text = text.split("\n## ").next().unwrap_or_default();
@@ -766,7 +766,7 @@ fn assert_documented(section: &str, table: &[String]) {
     assert_eq!(
         rows,
         table,
-        "the table in the section '{section}' of docs/security/endpoint-access.md is outdated; it should be:\n{}",
+        "the table in the section '{section}' of endpoint_access.md is outdated; it should be:\n{}",
         table.join("\n")
     );
 }

@@ -9,7 +9,7 @@ mod suite {
 
     use crate::services::{mysql, text};
 
-    const GUIDES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/services");
+    const GUIDES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/databases");
 
     /// The packages, with sizes that fit a small machine. The services of a group run together.
     const GROUPS: [&[(&str, &str)]; 3] = [

@@ -5,7 +5,7 @@
 // `end` or `error`. The socket closes when the leader changes, the ACLs change or the login ends.
 // The page then connects again and repeats its open watches and streams.
 //
-// Logins and downloads use plain HTTP: see `docs/security/web.md`.
+// Logins and downloads use plain HTTP: see `docs/operate/security.md`.
 //
 // The Rust types behind `../generated` document the fields. Times are seconds since 1970.
 

@@ -20,7 +20,7 @@ pub const ROOTLESS_DATA: &str = "data";
 pub enum Mode {
     /// Separate daemons run as root, and isolate the tasks.
     Isolated,
-    /// `mezzo dev` runs as the current user (`docs/operations/rootless.md`).
+    /// `mezzo dev` runs as the current user (`docs/operate/install.md`).
     Rootless,
     /// `mezzo dev` runs as `nobody`, because root has no privileges here and root's agent always
     /// isolates its tasks.

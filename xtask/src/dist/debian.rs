@@ -66,7 +66,7 @@ fn control(version: &str, architecture: &str, depends: &str, kilobytes: u64) -> 
          Apache Mesos' v1 HTTP API work unchanged.\n \
          .\n \
          The package holds the master, the agent and the command line. Neither daemon is\n \
-         enabled by the installation: see /usr/share/doc/mezzo/install.md.\n"
+         enabled by the installation: see /usr/share/doc/mezzo/docs/operate/install.md.\n"
     )
 }
 

@@ -8,6 +8,7 @@ use super::libraries;
 use super::programs::Programs;
 use super::tree::Tree;
 use crate::cargo;
+use crate::docs::Manual;
 
 /// Shells and the Debian paths of their completion scripts.
 const COMPLETIONS: &[(&str, &str)] = &[
@@ -44,8 +45,6 @@ const FILES: &[(&str, &str)] = &[
     ("packaging/grafana-dashboard.json", "usr/share/mezzo/grafana-dashboard.json"),
     ("packaging/prometheus/mezzo-rules.yml", "usr/share/mezzo/prometheus/mezzo-rules.yml"),
     ("packaging/prometheus/prometheus.yml", "usr/share/mezzo/prometheus/prometheus.yml"),
-    ("CHANGELOG.md", "usr/share/doc/mezzo/CHANGELOG.md"),
-    ("docs/operations/install.md", "usr/share/doc/mezzo/install.md"),
 ];
 
 /// The maintainer scripts in `packaging/debian`. The archive's installer runs them as dpkg does.
@@ -74,6 +73,11 @@ pub fn add_files(tree: &Tree, programs: &Programs, licenses: &Path) -> Result<Ve
         let mut completion = programs.command(&tree.path("usr/bin/mezzo"));
         completion.args(["completion", shell]);
         tree.write_file(destination, false, cargo::read(completion)?.as_bytes())?;
+    }
+
+    let manual = Manual::assemble(&|| programs.command(&tree.path("usr/bin/mezzo")))?;
+    for (path, text) in manual.pages() {
+        tree.write_file(&format!("usr/share/doc/mezzo/{path}"), false, text.as_bytes())?;
     }
     Ok(binaries)
 }

@@ -10,7 +10,7 @@ use crate::{apt, cargo};
 const CONFIG: &str = "packaging/prometheus/prometheus.yml";
 const RULES: &str = "packaging/prometheus/mezzo-rules.yml";
 const RULE_TESTS: &str = "xtask/src/docs/alerts_test.yml";
-const PAGE: &str = "docs/operations/alerts.md";
+const PAGE: &str = "docs/operate/monitoring.md";
 
 /// Checks the files with promtool, and runs the unit tests of the rules.
 ///

@@ -4,12 +4,11 @@
 //! This check also covers the commands that cannot run unattended, and the commands inside
 //! sentences.
 
-use std::path::Path;
+use std::collections::BTreeMap;
 
 use anyhow::{Context, Result, ensure};
 
-use super::read_source;
-use super::reference::{handwritten, subcommands};
+use super::reference::subcommands;
 
 /// Start of the line by which a command's help refers to the flags of `mezzo --help`.
 const CONNECTION_POINTER: &str = "\nConnection flags ";
@@ -19,13 +18,13 @@ const CONNECTION_POINTER: &str = "\nConnection flags ";
 ///
 /// # Errors
 /// When commands have unknown subcommands or flags. The error lists all of them.
-pub fn check(reference: &str, pages: &[&Path]) -> Result<()> {
+pub fn check(reference: &str, pages: &BTreeMap<String, String>) -> Result<()> {
     let mut invalid = Vec::new();
-    for page in pages {
-        let text = handwritten(&read_source(page)?).replace("\\\n", "");
+    for (path, text) in pages {
+        let text = text.replace("\\\n", "");
         for arguments in find(&text) {
             if let Err(error) = check_arguments(reference, &arguments) {
-                invalid.push(format!("{}: {error}", page.display()));
+                invalid.push(format!("{path}: {error}"));
             }
         }
     }
@@ -49,6 +48,10 @@ fn find(text: &str) -> Vec<Vec<&str>> {
 }
 
 fn check_arguments(reference: &str, arguments: &[&str]) -> Result<()> {
+    if arguments == ["help", "--all"] {
+        return Ok(());
+    }
+
     let mut command = "mezzo".to_owned();
     let root = help_of(reference, &command).context("the reference has no section `mezzo`")?;
     let mut help = root;

@@ -32,34 +32,34 @@ const HOST: &str = "127.0.0.1";
 /// Sections in the order in which they run. A section sees the state that the earlier sections
 /// left.
 const SECTIONS: &[Section] = &[
-    Section::new("docs/security/tls.md", "## Certificates"),
+    Section::new("docs/operate/by-hand.md", "## Certificates"),
     Section {
         preparation: &["echo 'correct horse' > password.txt"],
-        ..Section::new("docs/tasks/secrets.md", "# Secrets of tasks")
+        ..Section::new("docs/apps/secrets.md", "## Store a secret")
     },
-    Section::new("docs/tasks/secrets.md", "## Remove a secret"),
-    Section::new("docs/tasks/secrets.md", "## Secrets on the agents"),
-    Section::new("docs/tasks/files.md", "# Configuration files"),
-    Section::new("docs/security/confinement.md", "# Task confinement"),
-    Section::new("docs/tasks/sandbox.md", "# Files and logs"),
-    Section::new("docs/reference/api.md", "# Operator API"),
-    Section::new("docs/tasks/volumes.md", "# Reservations and persistent volumes"),
-    Section::new("docs/operations/maintenance.md", "## Maintenance of machines"),
-    Section::new("docs/operations/maintenance.md", "## Weights"),
-    Section::new("docs/operations/maintenance.md", "## Quota"),
+    Section::new("docs/apps/secrets.md", "## Remove a secret"),
+    Section::new("docs/apps/secrets.md", "## Secrets on the agents"),
+    Section::new("docs/apps/secrets.md", "## Send a configuration file"),
+    Section::new("docs/operate/security.md", "## Allow what a program needs"),
+    Section::new("docs/apps/containers.md", "## Read a task's files"),
+    Section::new("docs/reference/api.md", "## Masters"),
+    Section::new("docs/mesos/sharing.md", "## Reserve resources"),
+    Section::new("docs/operate/maintenance.md", "## Announce a maintenance window"),
+    Section::new("docs/operate/teams.md", "## Weights"),
+    Section::new("docs/operate/teams.md", "## Quota"),
     Section {
         replacements: &[("node7", HOST)],
-        ..Section::new("docs/operations/maintenance.md", "# Drains, maintenance and quotas")
+        ..Section::new("docs/operate/maintenance.md", "## Drain an agent")
     },
     Section {
         replacements: &[("node7", HOST)],
-        ..Section::new("docs/operations/maintenance.md", "## Agents")
+        ..Section::new("docs/operate/maintenance.md", "### Kill the tasks at once")
     },
     // The next two sections raise the log level for some minutes. Use 1 ms instead, so that the log
     // does not flood the output.
     Section {
         replacements: &[("15mins", "1ms")],
-        ..Section::new("docs/operations/maintenance.md", "## Flags and log levels")
+        ..Section::new("docs/operate/monitoring.md", "## Read a daemon's log")
     },
     Section {
         preparation: &[
@@ -72,17 +72,17 @@ const SECTIONS: &[Section] = &[
             ("MASTER", HOST),
             ("1mins", "1ms"),
         ],
-        ..Section::new("docs/internals/allocation.md", "# Resource allocation")
+        ..Section::new("docs/mesos/sharing.md", "## See who gets offers")
     },
     // Use the page's placeholders `FILE` and `DIR` as literal file names. The restore creates `DIR`
     // as a master's work directory, which the next section inspects.
     Section {
         preparation: &["mezzo log backup FILE"],
         replacements: &[("log restore", "log restore --without-secrets-key")],
-        ..Section::new("docs/operations/disaster-recovery.md", "## Restore a backup")
+        ..Section::new("docs/operate/restore.md", "## Restore a file")
     },
-    Section::new("docs/operations/disaster-recovery.md", "## Inspect a log"),
-    Section::new("docs/operations/disaster-recovery.md", "## Backups"),
+    Section::new("docs/operate/restore.md", "### Find the newest data"),
+    Section::new("docs/operate/restore.md", "## Back up to a file"),
 ];
 
 /// Directory in which the guides keep their files. A temporary directory replaces it.
@@ -137,9 +137,9 @@ fn is_assignment(line: &str) -> bool {
 }
 
 /// Starts a master with the command and the JSON configuration that
-/// `docs/operations/rate-limits.md` shows. Call this function in a new network namespace.
+/// `docs/mesos/sharing.md` shows. Call this function in a new network namespace.
 pub(super) fn rate_limits(binaries: &Path) -> Result<()> {
-    let lines = commands(&read_source("docs/operations/rate-limits.md")?, "# Rate limits")?;
+    let lines = commands(&read_source("docs/mesos/sharing.md")?, "## Rate limits")?;
     let (start, json) = lines.split_first().context("the page has no commands")?;
     let config_dir = tempfile::tempdir()?;
     std::fs::write(config_dir.path().join("rate-limits.json"), json.concat())?;

@@ -1,7 +1,7 @@
 //! Generates the list of metrics from the daemons' catalogs, and checks the catalogs against a
 //! running cluster.
 //!
-//! `docs/checklists/metric.md` explains the format of a catalog.
+//! `Metrics` in `crates/telemetry/src/metrics.rs` explains the format of a catalog.
 
 use std::collections::{BTreeMap, BTreeSet};
 

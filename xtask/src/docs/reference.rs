@@ -1,18 +1,11 @@
-//! Generates the Markdown that is appended to the pages in `docs/reference/`. The reference of
-//! commands is committed, so that it can be read without a build.
+//! Generates the references of commands, calls, states and permissions.
 
-use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
-use super::{read_source, write};
+use super::read_source;
 use crate::cargo;
-
-const COMMANDS_PAGE: &str = "docs/reference/commands.md";
-
-/// Separates the handwritten part of [`COMMANDS_PAGE`] from the generated part.
-const MARKER: &str = "<!-- `MEZZO_RECORD=1 cargo xtask docs` writes the rest of this page. -->\n";
 
 /// Title of each API, and its files in `proto/mezzo/v1`.
 const APIS: [(&str, &[&str]); 4] = [
@@ -25,43 +18,32 @@ const APIS: [(&str, &[&str]); 4] = [
     ("Agent operator API", &["agent_service", "agent_session", "built_images_service", "agent"]),
 ];
 
-/// Returns the `--help` of the subcommand `path` and of all subcommands below it.
-pub fn commands(mezzo: &Path, path: &[&str]) -> Result<String> {
-    let mut command = Command::new(mezzo);
-    // The help shows the current values of environment variables, which must not end up on the
-    // site.
-    command.args(path).arg("--help").env_clear();
+/// Returns the help of the subcommand `path` and of all subcommands below it.
+pub fn commands(mezzo: &dyn Fn() -> Command, path: &[&str]) -> Result<String> {
+    let mut command = mezzo();
+    match path {
+        [] => command.args(["help", "--all"]),
+        _ => command.args(path).arg("--help"),
+    };
+    // The help shows the current values of environment variables, which must not end up in the
+    // manual.
+    for (name, _) in std::env::vars_os() {
+        if name != "PATH" && !command.get_envs().any(|(own, _)| own == name) {
+            command.env_remove(name);
+        }
+    }
+
     let help = cargo::read(command)?;
     let help = String::from_iter(help.lines().flat_map(|line| [line.trim_end(), "\n"]));
     let title = [&["mezzo"], path].concat().join(" ");
     let mut text = format!("\n## {title}\n```text\n{help}```\n");
 
     let names = subcommands(&help);
-    ensure!(!path.is_empty() || !names.is_empty(), "`mezzo --help` lists no commands");
+    ensure!(!path.is_empty() || !names.is_empty(), "`mezzo help --all` lists no commands");
     for name in names {
         text += &commands(mezzo, &[path, &[name]].concat())?;
     }
     Ok(text)
-}
-
-/// Checks that the committed reference ends with `commands`. With `MEZZO_RECORD`, rewrites it.
-pub fn check_recorded_commands(commands: &str) -> Result<()> {
-    let page = read_source(COMMANDS_PAGE)?;
-    let expected = format!("{}{MARKER}{commands}", handwritten(&page));
-    if std::env::var_os("MEZZO_RECORD").is_some() {
-        return write(&cargo::root().join(COMMANDS_PAGE), expected);
-    }
-
-    ensure!(
-        page == expected,
-        "{COMMANDS_PAGE} differs from `--help`; run `MEZZO_RECORD=1 cargo xtask docs` and commit it"
-    );
-    Ok(())
-}
-
-/// Returns `page` without its generated part.
-pub(super) fn handwritten(page: &str) -> &str {
-    page.split_once(MARKER).map_or(page, |(start, _)| start)
 }
 
 /// Returns the names in the section `Commands:`, or in groups such as `Task commands:`.

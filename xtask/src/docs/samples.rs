@@ -9,18 +9,13 @@ use super::{guides, read_source};
 use crate::registry;
 
 /// Pages and headings of the sections whose commands run against `mezzo dev`.
-const ON_DEV_CLUSTER: [(&str, &str); 4] = [
-    ("README.md", "## Quick start"),
-    ("docs/apps/jobs.md", "# Run jobs"),
-    ("docs/tasks/health-checks.md", "# Health checks"),
-    ("docs/tasks/run.md", "# Run tasks"),
-];
+const ON_DEV_CLUSTER: [(&str, &str); 2] =
+    [("README.md", "## Quick start"), ("docs/apps/jobs.md", "# Run jobs")];
 /// Page and heading of the section that starts three masters and an agent.
-const THREE_MASTERS: (&str, &str) =
-    ("docs/operations/high-availability.md", "### Try it on one machine");
+const THREE_MASTERS: (&str, &str) = ("docs/operate/failures.md", "### Try it on one machine");
 
 /// Page and heading of the section whose commands pull `busybox` from Docker Hub.
-const IMAGES: (&str, &str) = ("docs/tasks/images.md", "# Container images");
+const IMAGES: (&str, &str) = ("docs/apps/containers.md", "## Use an image");
 
 /// Prefixes of sample commands that are not run. They select or start a cluster, and this module
 /// provides its own cluster.
@@ -28,7 +23,7 @@ const SKIPPED: [&str; 2] = ["export ", "mezzo dev"];
 
 /// Shell code that is appended to the documented commands that start three masters and an agent. On
 /// SIGTERM, it stops the agent with SIGUSR1 and then the masters, as
-/// `docs/operations/high-availability.md` describes.
+/// `docs/operate/failures.md` describes.
 const STOP_ON_SIGTERM: &str =
     "agent=$!; trap 'kill -USR1 $agent; wait $agent; kill $(jobs -p); wait; exit' TERM; wait";
 
@@ -47,7 +42,7 @@ pub fn run(binaries: &Path) -> Result<()> {
 
     in_network_namespace(binaries, || guides::run(binaries))?;
     in_network_namespace(binaries, || guides::rate_limits(binaries))
-        .context("the sample in docs/operations/rate-limits.md failed")?;
+        .context("the sample in docs/mesos/sharing.md failed")?;
 
     let (page, heading) = IMAGES;
     let text = read_source(page)?;
@@ -112,7 +107,8 @@ fn three_masters(binaries: &Path, lines: &[String]) -> Result<()> {
 /// Returns the indented lines between `heading` and the next heading. Fails if there are no such
 /// lines. A line that ends with a backslash is joined with the next line.
 pub(super) fn commands(page: &str, heading: &str) -> Result<Vec<String>> {
-    let page = page.replace("\\\n", "");
+    // Every second part lies between fences, and is the content of a file or an output.
+    let page = String::from_iter(page.replace("\\\n", "").split("\n```").step_by(2));
     let section = page.lines().skip_while(|line| *line != heading).skip(1);
     let section = section.take_while(|line| !line.starts_with('#'));
     let commands =
@@ -130,7 +126,7 @@ mod tests {
 
     #[test]
     fn finds_indented_commands_of_one_section() {
-        let page = "# A\n    no\n## B\nText:\n\n    a \\\n b\n    c # why\n## C\n    no\n";
+        let page = "# A\n    no\n## B\nText:\n\n    a \\\n b\n    c # why\n```\n    no\n```\n## C\n    no\n";
         assert_eq!(commands(page, "## B").unwrap(), ["a  b", "c # why"]);
         commands(page, "## D").unwrap_err();
     }

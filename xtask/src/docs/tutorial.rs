@@ -1,4 +1,4 @@
-//! Runs the commands of `docs/get-started.md` and compares their output with the page.
+//! Runs the commands of one section of the manual, and compares their output with the page.
 //!
 //! In a `console` block, a line that starts with `$ ` is a command. Each following line must appear
 //! in the command's output, where `…` matches any text. The first command must be `mezzo dev`.
@@ -17,6 +17,9 @@ use tempfile::TempDir;
 
 use super::{between, read_source};
 use crate::cargo;
+
+const PAGE: &str = "docs/apps/containers.md";
+const HEADING: &str = "\n## Run a task\n";
 
 /// Time limit for one command to print the expected output.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -51,8 +54,11 @@ pub struct Scrapes {
 /// # Errors
 /// When a command fails or prints unexpected output.
 pub fn run(binaries: &Path) -> Result<Scrapes> {
-    let page = read_source("docs/get-started.md")?;
-    in_network_namespace(binaries, || run_steps(binaries, &steps(&page)))
+    let page = read_source(PAGE)?;
+    let section = between(&page, HEADING, "\n## ").next();
+    let section = section.with_context(|| format!("{PAGE} lacks the heading {HEADING:?}"))?;
+    in_network_namespace(binaries, || run_steps(binaries, &steps(section)))
+        .with_context(|| format!("the commands in {PAGE} failed"))
 }
 
 /// Calls `work` in a new network namespace, where the default ports are free.

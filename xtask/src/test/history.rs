@@ -1,4 +1,4 @@
-//! The table of each suite's last pass, in [`PAGE`].
+//! The last pass of each suite, by which `cargo xtask test --oldest` chooses its suites.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,10 +9,8 @@ use clap::ValueEnum;
 use super::suite::Suite;
 use crate::{cargo, provenance};
 
-pub const PAGE: &str = "docs/development/suites.md";
-/// The table begins with these lines, and ends the page.
-const HEADER: &str = "| Suite | Last pass (UTC) | Commit | Seconds |\n|---|---|---|---:|\n";
-const NEVER: &str = "not recorded";
+pub const FILE: &str = "tests/suites.tsv";
+const HEADER: &str = "suite\tlast pass (UTC)\tcommit\tseconds\n";
 
 /// A complete run of a suite without a failure.
 #[derive(Debug, PartialEq)]
@@ -39,33 +37,32 @@ impl Pass {
 /// # Errors
 /// When the sources are not in a Git repository.
 pub fn current_commit() -> Result<String> {
-    provenance::commit(&[PAGE])
+    provenance::commit(&[FILE])
 }
 
-/// The page with the last pass of each suite.
+/// The last pass of each suite.
 pub struct History {
-    introduction: String,
     /// The passes by the name of their suite.
     passes: BTreeMap<String, Pass>,
 }
 
 impl History {
     /// # Errors
-    /// When the page cannot be read, or its table is damaged.
+    /// When the file cannot be read, or is damaged.
     pub fn read() -> Result<History> {
-        let read = || History::parse(&std::fs::read_to_string(cargo::root().join(PAGE))?);
-        read().with_context(|| format!("cannot read {PAGE}"))
+        let read = || History::parse(&std::fs::read_to_string(cargo::root().join(FILE))?);
+        read().with_context(|| format!("cannot read {FILE}"))
     }
 
-    /// Replaces the row of `suite` in the page.
+    /// Replaces the row of `suite`.
     ///
     /// # Errors
-    /// When the page cannot be read or written.
+    /// When the file cannot be read or written.
     pub fn record(suite: Suite, pass: Pass) -> Result<()> {
         let mut history = History::read()?;
         history.passes.insert(suite.name(), pass);
-        std::fs::write(cargo::root().join(PAGE), history.page())
-            .with_context(|| format!("cannot write {PAGE}"))
+        std::fs::write(cargo::root().join(FILE), history.table())
+            .with_context(|| format!("cannot write {FILE}"))
     }
 
     /// Returns all suites, beginning with those that have no recorded pass or the oldest pass.
@@ -82,38 +79,28 @@ impl History {
         self.passes.get(&suite.name()).map_or(suite.estimated_duration(), |pass| pass.duration)
     }
 
-    fn parse(page: &str) -> Result<History> {
-        let (introduction, rows) = page.split_once(HEADER).context("the table has no header")?;
+    fn parse(table: &str) -> Result<History> {
         let mut passes = BTreeMap::new();
-        for row in rows.lines().filter(|row| !row.is_empty()) {
-            match Vec::from_iter(row.split('|').map(str::trim))[..] {
-                ["", _, NEVER, "", "", ""] => {}
-                ["", name, time, commit, seconds, ""] if let Ok(seconds) = seconds.parse() => {
+        for row in table.strip_prefix(HEADER).context("the table has no header")?.lines() {
+            match Vec::from_iter(row.split('\t'))[..] {
+                [name, time, commit, seconds] if let Ok(seconds) = seconds.parse() => {
                     let duration = Duration::from_secs(seconds);
                     let pass = Pass { time: time.to_owned(), commit: commit.to_owned(), duration };
-                    passes.insert(name.trim_matches('`').to_owned(), pass);
+                    passes.insert(name.to_owned(), pass);
                 }
                 _ => bail!("invalid row '{row}'; correct or delete it"),
             }
         }
-        Ok(History { introduction: introduction.to_owned(), passes })
+        Ok(History { passes })
     }
 
-    /// Returns the page. The order of the rows is fixed, so that a pass changes only one line.
-    fn page(&self) -> String {
-        let mut names = Vec::from_iter(Suite::value_variants().iter().map(|suite| suite.name()));
-        names.sort();
-
-        let mut page = format!("{}{HEADER}", self.introduction);
-        for name in names {
-            page += &match self.passes.get(&name) {
-                Some(Pass { time, commit, duration }) => {
-                    format!("| `{name}` | {time} | {commit} | {} |\n", duration.as_secs())
-                }
-                None => format!("| `{name}` | {NEVER} | | |\n"),
-            };
+    /// The order of the rows is fixed, so that a pass changes only one line.
+    fn table(&self) -> String {
+        let mut table = HEADER.to_owned();
+        for (name, Pass { time, commit, duration }) in &self.passes {
+            table += &format!("{name}\t{time}\t{commit}\t{}\n", duration.as_secs());
         }
-        page
+        table
     }
 }
 
@@ -138,23 +125,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn committed_table_has_one_row_for_each_suite() -> Result<()> {
-        let committed = std::fs::read_to_string(cargo::root().join(PAGE))?;
-        assert_eq!(History::read()?.page(), committed, "add or remove the suite's row in {PAGE}");
+    fn committed_table_names_only_suites() -> Result<()> {
+        for name in History::read()?.passes.keys() {
+            assert!(Suite::from_str(name, false).is_ok(), "delete the row '{name}' in {FILE}");
+        }
         Ok(())
     }
 
     #[test]
     fn orders_suites_by_their_last_pass() -> Result<()> {
-        let rows = "| `shop` | 2027-01-02 08:00 | 1234abcd | 90 |\n\
-                    | `router` | 2027-01-02 09:00 | 1234abcd+ | 60 |\n\
-                    | `vm` | 2026-12-31 23:00 | 5678abcd | 600 |\n";
-        let history = History::parse(&format!("# Suites\n{HEADER}{rows}"))?;
+        let rows = "shop\t2027-01-02 08:00\t1234abcd\t90\n\
+                    router\t2027-01-02 09:00\t1234abcd+\t60\n\
+                    vm\t2026-12-31 23:00\t5678abcd\t600\n";
+        let history = History::parse(&format!("{HEADER}{rows}"))?;
 
         let names = Vec::from_iter(history.oldest_first().into_iter().map(Suite::name));
         assert_eq!(names[names.len() - 3..], ["vm", "shop", "router"]);
         assert_eq!(history.expected_duration(Suite::Shop), Duration::from_secs(90));
-        assert_eq!(History::parse(&history.page())?.passes, history.passes);
+        assert_eq!(History::parse(&history.table())?.passes, history.passes);
         Ok(())
     }
 

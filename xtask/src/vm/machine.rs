@@ -244,7 +244,7 @@ fn wait_for_exit(
             last_heartbeat = Instant::now();
         } else if last_heartbeat.elapsed() > HEARTBEAT_TIMEOUT {
             bail!(
-                "no heartbeat for {} s, so its kernel, QEMU or virtiofsd has frozen (see docs/development/vm.md)",
+                "no heartbeat for {} s, so its kernel, QEMU or virtiofsd has frozen (see docs/develop/testing.md)",
                 HEARTBEAT_TIMEOUT.as_secs()
             );
         }

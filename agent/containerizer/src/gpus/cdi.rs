@@ -91,7 +91,7 @@ impl CdiSelection {
             if found.is_none() {
                 selection.warnings.push(format!(
                     "the agent's --cdi-spec-dirs have no valid specification for the GPU {}, so \
-                     the container gets no driver libraries; see docs/tasks/gpus.md",
+                     the container gets no driver libraries; see docs/apps/containers.md",
                     gpu.id
                 ));
             }

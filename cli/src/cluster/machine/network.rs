@@ -105,7 +105,7 @@ impl CheckFlags {
         );
         Err(Failure::new(message).hint(
             "pass an IPv4 address as --ip; WireGuard provides such addresses over IPv6 \
-             (docs/operations/wireguard.md). If all apps use the host's network and listen on \
+             (docs/operate/network.md). If all apps use the host's network and listen on \
              IPv6, pass --skip-address-check",
         ))
     }

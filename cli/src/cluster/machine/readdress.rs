@@ -1,5 +1,8 @@
 //! `mezzo cluster readdress`. The masters accept the new address first, then the settings change,
 //! and the record changes last. An interrupted command can therefore be repeated.
+//!
+//! A machine without a `--hostname` takes the new address as its name. After a restore of a backup
+//! from before the move, stop the machine's daemons, and run the command again.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -236,7 +239,7 @@ fn explain(error: &EnrollmentError) -> Failure {
         EnrollmentError::Unreachable { .. } | EnrollmentError::NoLeader => failure.hint(
             "if the masters run at new addresses, run `mezzo cluster readdress --masters \
              HOST:PORT`; if too few masters have kept their addresses to elect a leader, see \
-             \"Change a machine's address\" in docs/operations/cluster.md",
+             \"Change a machine's address\" in docs/operate/install.md",
         ),
         _ => failure,
     }

@@ -12,7 +12,7 @@ use super::{
 
 /// Docker parameters that are accepted but ignored. They are either only descriptive, or control
 /// something that the task's resources or its framework already determine.
-/// `docs/reference/containers.md` gives the reason for each.
+/// `docs/apps/containers.md` gives the reason for each.
 const IGNORED_PARAMETERS: &[&str] = &[
     "cpu-shares",
     "expose",
@@ -140,7 +140,7 @@ impl ContainerRequest {
             }
             // Quote only the parameter's name in the error, because its value may be a secret.
             _ => {
-                let rule = "it is not supported; docs/reference/containers.md lists the supported \
+                let rule = "it is not supported; docs/apps/containers.md lists the supported \
                             parameters";
                 return Err(ContainerError::with_value("the Docker parameter", key, rule));
             }

@@ -1,4 +1,7 @@
 //! The Docker parameters `volume`, `tmpfs`, `mount` and `device`.
+//!
+//! The volume options `z`, `Z`, `rprivate` and `rslave` have no effect, and `rshared` is refused.
+//! The default mode of a tmpfs is that of the covered directory, or else 1777.
 
 use std::collections::BTreeMap;
 
@@ -115,7 +118,7 @@ pub(super) fn parse_mount(
     let mut driver = "";
     let mut options = BTreeMap::new();
 
-    let bad_field = || invalid("a field is invalid; docs/reference/containers.md lists the fields");
+    let bad_field = || invalid("a field is invalid; docs/apps/containers.md lists the fields");
     for field in text.split(',') {
         let (name, value) = field.split_once('=').unwrap_or((field, ""));
         match name {

@@ -65,7 +65,7 @@ impl ContainerRequest {
         let (name, value) = text.split_once('=').ok_or_else(|| invalid("use NAME=VALUE"))?;
         if !is_container_sysctl(name) {
             return Err(invalid(
-                "a task cannot set this kernel parameter; docs/reference/containers.md lists the \
+                "a task cannot set this kernel parameter; docs/apps/containers.md lists the \
                  allowed parameters",
             ));
         }

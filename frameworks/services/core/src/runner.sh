@@ -1,4 +1,4 @@
-# Runs a command of a package: `bash runner.sh ROLE COMMAND`. See docs/services/package-format.md.
+# Runs a command of a package: `bash runner.sh ROLE COMMAND`. See docs/databases/packages.md.
 set -euo pipefail
 cd "$MESOS_SANDBOX"
 export DATA=$PWD/data CONF=$PWD/conf PACKAGE=$PWD/package USES=$PWD/uses SOFTWARE=$PWD/shared-files

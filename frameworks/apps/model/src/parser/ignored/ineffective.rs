@@ -152,8 +152,7 @@ fn container(container: &Value, warnings: &mut Invalid) {
             && let Some(value) = parameter["value"].as_str()
             && ContainerRequest::ignores_docker_parameter(key, value)
         {
-            warnings
-                .add("", format_args!("'{key}' has no effect; see docs/reference/containers.md"));
+            warnings.add("", format_args!("'{key}' has no effect; see docs/apps/containers.md"));
         }
     });
 
