@@ -146,7 +146,7 @@ enum Command {
     /// Build the Debian package, the tar archive and the client for Windows
     /// (docs/develop/release.md)
     Dist(dist::Options),
-    /// Run benchmarks and write docs/reference/benchmarks.md
+    /// Run benchmarks, and store their results
     Bench(bench::Options),
 }
 
