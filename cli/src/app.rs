@@ -185,7 +185,7 @@ enum CommonCommand {
         #[arg(long)]
         definition: bool,
     },
-    /// Explain why instances do not start, and the last decision of autoscaling.
+    /// Explain why tasks do not start, or why their number has changed.
     Explain(Name),
     /// Print or search the output of the instances, in order of time.
     Logs {

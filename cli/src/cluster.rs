@@ -94,7 +94,7 @@ pub(crate) enum ClusterCommand {
     /// Show or change how https:// routes get certificates from Let's Encrypt or another ACME
     /// authority.
     Acme(crate::app::AcmeArguments),
-    /// Show or change the ports that TCP routes may use.
+    /// Show or change the wildcard domain, and the ports that TCP routes may use.
     Router(crate::app::RouterSettingsArguments),
     /// List the machines that have joined.
     #[command(alias = "list")]
