@@ -31,6 +31,8 @@ install_all() {
         fail "mezzo cannot run on this machine; see the error above, and the requirements in usr/share/doc/mezzo/docs/operate/install.md"
     command -v nft >/dev/null || echo "warning: cannot find nft; install nftables if this machine will run tasks" >&2
 
+    # The manual of another release has other pages.
+    rm -rf /usr/share/doc/mezzo
     find usr -type f | while read -r file; do
         install_file "$file"
     done
@@ -48,6 +50,7 @@ remove_all() {
     find usr -type f | while read -r file; do
         rm -f "/$file"
     done
+    rm -rf /usr/share/doc/mezzo
     scripts/postrm remove
     echo "Removed Mezzo. Its tasks, settings and data remain."
 }

@@ -42,7 +42,7 @@ const DEFAULT_PROFILE: &str = "optimized";
 pub struct Options {
     /// Benchmarks to run [default: all]
     names: Vec<String>,
-    /// Run fewer rounds and do not update docs/reference/benchmarks.md
+    /// Run fewer rounds and do not store the results
     #[arg(long)]
     quick: bool,
     /// Build as for the Debian package, which takes much longer; needed to replace the results of a

@@ -148,13 +148,6 @@ fn read_source(path: impl AsRef<Path>) -> Result<String> {
     std::fs::read_to_string(&path).with_context(|| format!("cannot read {path:?}"))
 }
 
-/// Returns the paths of the repository's files that match a pattern of Git.
-fn tracked_files(pattern: &str) -> Result<Vec<String>> {
-    let mut git = cargo::in_workspace("git");
-    git.args(["ls-files", "-z", pattern]);
-    Ok(cargo::read(git)?.split_terminator('\0').map(str::to_owned).collect())
-}
-
 /// Writes a file and creates its parent directories.
 fn write(path: &Path, content: impl AsRef<[u8]>) -> Result<()> {
     let context = || format!("cannot write {path:?}");

@@ -79,6 +79,9 @@ pub fn add_files(tree: &Tree, programs: &Programs, licenses: &Path) -> Result<Ve
     for (path, text) in manual.pages() {
         tree.write_file(&format!("usr/share/doc/mezzo/{path}"), false, text.as_bytes())?;
     }
+    for file in manual.linked_files() {
+        tree.copy(&file, &format!("usr/share/doc/mezzo/{}", file.display()))?;
+    }
     Ok(binaries)
 }
 

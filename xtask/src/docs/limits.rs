@@ -1,28 +1,47 @@
 //! Generates the list of all limits from their constants.
 
+use std::path::{Path, PathBuf};
+
 use anyhow::Result;
 
-use super::{read_source, tracked_files};
+use super::read_source;
+use crate::cargo;
 
-/// The code in these directories is not a part of the product.
-const OTHER_DIRECTORIES: [&str; 3] = ["benches", "tests", "xtask"];
+/// The code in directories and modules with these names is not a part of the product.
+const OTHER_CODE: [&str; 6] = [".git", "benches", "node_modules", "target", "tests", "xtask"];
 
 /// Returns a table for each file that has documented limits.
 pub fn tables() -> Result<String> {
     let mut text = String::new();
-    for path in tracked_files("*.rs")? {
-        let mut parts = path.trim_end_matches(".rs").split('/');
-        if parts.any(|part| OTHER_DIRECTORIES.contains(&part)) {
-            continue;
-        }
-
+    for path in sources(Path::new(""))? {
         let rows = rows(&read_source(&path)?);
         if !rows.is_empty() {
+            let path = path.display();
             text +=
                 &format!("\n### `{path}`\n| Constant | Value | Meaning |\n|---|---|---|\n{rows}");
         }
     }
     Ok(text)
+}
+
+/// Lists the product's Rust files in order. A package can be built without Git.
+fn sources(directory: &Path) -> Result<Vec<PathBuf>> {
+    let mut paths = Vec::new();
+    for entry in std::fs::read_dir(cargo::root().join(directory))? {
+        let entry = entry?;
+        let path = directory.join(entry.file_name());
+        if OTHER_CODE.iter().any(|name| path.file_stem().is_some_and(|stem| stem == *name)) {
+            continue;
+        }
+
+        if entry.file_type()?.is_dir() {
+            paths.extend(sources(&path)?);
+        } else if path.extension().is_some_and(|extension| extension == "rs") {
+            paths.push(path);
+        }
+    }
+    paths.sort();
+    Ok(paths)
 }
 
 /// A doc comment also covers the limits that directly follow its own limit.

@@ -56,7 +56,7 @@ fn has_anchor(html: &str, anchor: &str) -> bool {
 
 /// Resolves a link on `page` to a path relative to the site's root. Returns `None` if the link
 /// points outside the site.
-fn resolve(page: &Path, link: &str) -> Option<PathBuf> {
+pub fn resolve(page: &Path, link: &str) -> Option<PathBuf> {
     if link.is_empty() {
         return Some(page.to_owned());
     }

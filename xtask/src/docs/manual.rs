@@ -1,13 +1,14 @@
 //! The pages of the manual, for the site and for the packages.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::Result;
 
 use super::metrics::{AGENT, Catalog, MARATHON, MASTER, ROUTER, SERVICES};
-use super::{between, limits, read_source, reference};
-use crate::bench;
+use super::{between, limits, links, read_source, reference};
+use crate::{bench, cargo};
 
 pub const SUMMARY: &str = "docs/SUMMARY.md";
 pub const COMMANDS: &str = "docs/reference/commands.md";
@@ -72,6 +73,21 @@ impl Manual {
 
     pub fn pages(&self) -> impl Iterator<Item = (&String, &String)> {
         self.written.iter().chain(&self.generated)
+    }
+
+    /// Returns the pictures and the other files of the repository that the pages link to.
+    pub fn linked_files(&self) -> BTreeSet<PathBuf> {
+        let mut files = BTreeSet::new();
+        for (page, text) in &self.written {
+            let paths = between(text, "](", ")").filter_map(|link| link.split('#').next());
+            files.extend(paths.filter_map(|path| links::resolve(Path::new(page), path)));
+        }
+
+        files.retain(|file| {
+            let is_page = self.pages().any(|(page, _)| Path::new(page) == file);
+            !is_page && cargo::root().join(file).is_file()
+        });
+        files
     }
 }
 

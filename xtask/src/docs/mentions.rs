@@ -2,7 +2,6 @@
 
 use anyhow::{Result, ensure};
 
-use super::tracked_files;
 use crate::cargo;
 
 /// Checks that each path `docs/SECTION/PAGE.md` in a file of the repository `is_page`.
@@ -10,10 +9,13 @@ use crate::cargo;
 /// # Errors
 /// When files name other paths. The error lists all of them.
 pub fn check(is_page: impl Fn(&str) -> bool) -> Result<()> {
+    let mut git = cargo::in_workspace("git");
+    git.args(["ls-files", "-z"]);
+
     let mut unknown = Vec::new();
-    for file in tracked_files("*")? {
+    for file in cargo::read(git)?.split_terminator('\0') {
         // Pictures and other binary files name no page.
-        let Ok(text) = std::fs::read_to_string(cargo::root().join(&file)) else { continue };
+        let Ok(text) = std::fs::read_to_string(cargo::root().join(file)) else { continue };
         let missing = find(&text).filter(|path| !is_page(path));
         unknown.extend(missing.map(|path| format!("{file}: {path}")));
     }
