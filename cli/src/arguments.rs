@@ -21,7 +21,7 @@ use std::ffi::OsString;
 use std::sync::Arc;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
-use clap::{Arg, Args, CommandFactory, Parser, Subcommand};
+use clap::{Arg, ArgMatches, Args, CommandFactory, Parser, Subcommand};
 use mezzo_enrollment::{CiSession, Directory};
 use mezzo_sdk::{ConnectError, Identity, IdentityFlags, Master};
 
@@ -75,6 +75,13 @@ pub(crate) struct Arguments {
 
     #[command(subcommand)]
     pub(crate) command: Command,
+}
+
+/// Parses a command line. The layout of the help takes longer to build than the commands, so only
+/// a request for help or a mistake pays for it.
+pub(crate) fn parse(argv: &[OsString]) -> Result<ArgMatches, clap::Error> {
+    let matches = plurals::add_aliases(Arguments::command()).try_get_matches_from(argv);
+    matches.or_else(|_| command_line().try_get_matches_from(argv))
 }
 
 /// Returns the definition of [`Arguments`] with the layout of the help, and the plurals.

@@ -62,9 +62,8 @@ fn run() -> ExitCode {
 
     // clap's `exit` prints the help or the version and exits with 0, or prints a usage error and
     // exits with 2.
-    let matches = arguments::command_line()
-        .try_get_matches_from(&argv)
-        .unwrap_or_else(|error| arguments::add_tip(error, &argv).exit());
+    let matches =
+        arguments::parse(&argv).unwrap_or_else(|error| arguments::add_tip(error, &argv).exit());
     let Arguments { mut global, command } =
         Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     arguments::text_only::check_format(&matches, global.output)
