@@ -46,7 +46,8 @@ pub fn run() -> Result<()> {
         // With `--examples`, cargo selects the same features as for the lints, and reuses their
         // checked dependencies.
         doc.args(["--lib", "--bins", "--examples"]);
-        doc.env("RUSTDOCFLAGS", "-D warnings");
+        // The lints are the same without the pages.
+        doc.env("RUSTDOCFLAGS", "-D warnings --emit=dep-info");
         cargo::run(doc)
     });
 
