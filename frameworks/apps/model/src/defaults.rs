@@ -31,8 +31,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::{
-    App, COMPOSE_SERVICE_LABEL, DockerCheck, HealthCheck, HealthProtocol, ImageVolumes, IpProtocol,
-    Limit, Protocol, ResourceLimits, UpgradeFields, VolumeMode,
+    App, COMPOSE_SERVICE_LABEL, Container, DockerCheck, Engine, HealthCheck, HealthProtocol,
+    ImageVolumes, IpProtocol, Limit, Protocol, ResourceLimits, UpgradeFields, VolumeMode,
 };
 
 /// Time between the stop signal and SIGKILL, as in Docker.
@@ -178,12 +178,8 @@ impl Omissions {
             app.mezzo.stop_first.get_or_insert(1);
         }
 
-        // An empty list prevents Marathon's default port.
-        if old.is_none() && !needs_port(app) {
-            app.port_definitions.get_or_insert_default();
-            if let Some(container) = &mut app.container {
-                container.port_mappings.get_or_insert_default();
-            }
+        if !needs_port(app) && old.is_none_or(|old| old.ports().next().is_none()) {
+            prevent_default_port(app);
         }
     }
 
@@ -307,6 +303,17 @@ fn writes_host_path(app: &App) -> bool {
         volume.host_path.as_ref().is_some_and(|path| path.starts_with('/'))
             && volume.mode.unwrap_or_default() == VolumeMode::Rw
     })
+}
+
+/// An empty list prevents Marathon's default port, whose health check would kill a worker.
+fn prevent_default_port(app: &mut App) {
+    app.port_definitions.get_or_insert_default();
+    if !app.uses_host_network() {
+        app.container.get_or_insert(Container { engine: Engine::Mesos, ..Container::default() });
+    }
+    if let Some(container) = &mut app.container {
+        container.port_mappings.get_or_insert_default();
+    }
 }
 
 fn needs_port(app: &App) -> bool {

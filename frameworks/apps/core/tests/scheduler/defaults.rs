@@ -223,6 +223,19 @@ fn default_check_is_that_of_the_image_or_else_of_the_first_port() {
 }
 
 #[test]
+fn worker_gets_no_port_and_no_check_on_any_network() {
+    for modes in [["container/bridge", "host"], ["host", "container/bridge"]] {
+        let mut world = world_with(&[]);
+        for (way, mode) in [CREATE, UPDATE].into_iter().zip(modes) {
+            send(&mut world, way, json!({"cmd": "work", "networks": [{"mode": mode}]}));
+
+            let app = stored(&world);
+            assert_eq!((app.ports().count(), app.health_checks.len()), (0, 0), "{modes:?}");
+        }
+    }
+}
+
+#[test]
 fn replicas_that_share_a_volume_start_first() {
     let stop_first = json!({"maximumOverCapacity": 0, "minimumHealthCapacity": 0.5});
     for (fields, peak) in [
