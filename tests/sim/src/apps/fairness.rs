@@ -160,7 +160,13 @@ pub(super) struct Evictions {
     /// The links of the agents with an eviction that no launch has followed yet.
     unused: Vec<ConnId>,
     /// The failed tasks of each job before the change.
-    job_failures: BTreeMap<PathId, u32>,
+    job_failures: BTreeMap<PathId, JobFailures>,
+}
+
+struct JobFailures {
+    counted: u32,
+    /// An earlier fault has cost these tasks. A held job counts them only after its adoption.
+    lost: u32,
 }
 
 impl Evictions {
@@ -202,7 +208,12 @@ impl Evictions {
     /// or drain.
     pub(super) fn check_jobs(&self, world: &World) -> Result<(), Failure> {
         for (job, failures) in job_failures(world) {
-            if failures > self.job_failures.get(&job).copied().unwrap_or(0) {
+            let has_new_failure = match self.job_failures.get(&job) {
+                Some(old) => failures.counted + failures.lost > old.counted + old.lost,
+                // A definition that returns finds the lost tasks of its removed predecessor.
+                None => failures.counted > 0,
+            };
+            if has_new_failure {
                 return Err(Failure::new(
                     "eviction-used",
                     format!("a task of {job} counts as failed"),
@@ -232,19 +243,17 @@ fn has_claimant(world: &World) -> bool {
     })
 }
 
-fn job_failures(world: &World) -> BTreeMap<PathId, u32> {
+fn job_failures(world: &World) -> BTreeMap<PathId, JobFailures> {
     let mut failures = BTreeMap::new();
     if let Some(scheduler) = world.app_scheduler() {
         for job in
             scheduler.catalog().apps(&PathId::root()).filter(|job| !job.mezzo.runs_on_deploy())
         {
             let runs = scheduler.runs(&job.id);
-            let failed: u32 = runs.iter().map(|run| run.failed).sum();
-            // An earlier fault has cost these tasks. A held job counts them only after its
-            // adoption.
+            let counted = runs.iter().map(|run| run.failed).sum();
             let lost =
                 scheduler.instances(&job.id).filter(|instance| instance.is_suspect()).count();
-            failures.insert(job.id.clone(), failed + lost as u32);
+            failures.insert(job.id.clone(), JobFailures { counted, lost: lost as u32 });
         }
     }
     failures
