@@ -8,6 +8,9 @@
 //! visitors, the update waits up to 10 s for the new release's first visitor, and up to a minute
 //! while all its visitors get errors. If both releases fail, the new release stays.
 //!
+//! An instance that restarts during the update gets the whole time to warm up. Until then, its
+//! errors neither excuse the new release nor fail it.
+//!
 //! An app that stops first is compared with the stored last responses of its old release. During a
 //! pause, the new instances get no requests while an old instance is ready.
 //!
@@ -34,7 +37,7 @@ use crate::{Effect, Instance, InstanceId};
 const PATIENCE: Duration = Duration::from_secs(10);
 /// The same time for 502, 503 and 504, with which servers answer while they warm up.
 const WARM_UP_PATIENCE: Duration = Duration::from_secs(30);
-/// Maximum time for which the starts of other apps excuse errors. An app may restart without end.
+/// Maximum time for which starting instances excuse errors. An app may restart without end.
 const DISTURBANCE_MAX: Duration = Duration::from_mins(5);
 /// Maximum time for which the old instances stay to answer their first `GET`. It exceeds the time
 /// that a router waits for a response.
@@ -67,7 +70,7 @@ struct Comparison {
     lacks_routers: bool,
     /// True while an instance of the new release gets requests.
     is_serving: bool,
-    /// The monotonic time at which `is_serving` has changed.
+    /// The monotonic time at which the comparison has begun, or `is_serving` has changed.
     changed_ns: u64,
 }
 
@@ -140,7 +143,8 @@ impl ResponseCheck {
         }
 
         let awaits_baseline = !self.baseline.is_known();
-        self.comparison = Some(Comparison { awaits_baseline, ..Comparison::default() });
+        let changed_ns = cx.now.mono_ns;
+        self.comparison = Some(Comparison { awaits_baseline, changed_ns, ..Comparison::default() });
         set_timer(instances, AppTimer::Baseline, awaits_baseline.then_some(BASELINE_WAIT_MAX), cx);
 
         let id = &releases.newest().id;
@@ -181,6 +185,9 @@ impl ResponseCheck {
             return false;
         }
 
+        let is_disturbed = is_disturbed
+            || is_warm_up(sample.old.error_status)
+                && comparison.awaits_warm_up(Mark::Stale, instances, cx);
         let outline = self.baseline.outline();
         let is_excused = is_disturbed && sample.old.error_status != 0 && self.baseline.has_worked();
         if !sample.old.is_empty() && !is_excused {
@@ -304,7 +311,7 @@ impl Comparison {
             return None;
         };
 
-        let mut is_warming_up = (502..=504).contains(&regression.status);
+        let mut is_warming_up = is_warm_up(regression.status);
         let since_ns = if let Verdict::Bad { since_ns, is_warming_up: was, .. } = self.verdict {
             is_warming_up |= was;
             since_ns
@@ -315,8 +322,25 @@ impl Comparison {
         self.verdict = Verdict::Bad { since_ns, is_warming_up, regression };
 
         let patience = if is_warming_up { WARM_UP_PATIENCE } else { PATIENCE };
-        (still_fails && cx.now.since(since_ns) >= patience).then_some(regression)
+        let has_lasted = cx.now.since(since_ns) >= patience
+            && !(is_warming_up && self.awaits_warm_up(Mark::Current, instances, cx));
+        (still_fails && has_lasted).then_some(regression)
     }
+
+    /// Returns whether an instance of the `Current` or the `Stale` release may still warm up.
+    fn awaits_warm_up(&self, mark: Mark, instances: &Instances, cx: &Context) -> bool {
+        let is_young = |instance: &Instance| {
+            let age = instance.task.started_at.map(|start| cx.time().since(start));
+            instances.target().is_current(instance) == (mark == Mark::Current)
+                && age.is_some_and(|age| age < WARM_UP_PATIENCE)
+        };
+        cx.now.since(self.changed_ns) < DISTURBANCE_MAX && is_any_routed(instances, mark, is_young)
+    }
+}
+
+/// Returns whether servers answer with `status` while they warm up.
+fn is_warm_up(status: u16) -> bool {
+    (502..=504).contains(&status)
 }
 
 fn is_checked(app: &App) -> bool {
