@@ -83,7 +83,8 @@ impl<O: Ord + Clone> Demands<O> {
         self.changed.insert(role.to_owned());
     }
 
-    pub(crate) fn revive_all(&mut self) {
+    /// Does the same in each role in which something waits.
+    pub fn revive_all(&mut self) {
         self.changed.extend(self.waiting.keys().cloned());
     }
 

@@ -208,7 +208,12 @@ impl Scheduler {
                 });
             }
             Input::Usage(usage) => self.apply_usage(&usage),
-            Input::Disks(reading) => self.cx.growth.observe(now, reading, &mut self.cx.volumes),
+            Input::Disks(reading) => {
+                if self.cx.growth.has_freed_space(&reading) {
+                    self.cx.engine.demands.revive_all();
+                }
+                self.cx.growth.observe(now, reading, &mut self.cx.volumes);
+            }
             Input::ImageAgents(agents) => self.set_image_agents(agents),
             Input::AgentAnswered(call, result) => {
                 self.cx.images.answer(now, call, result, &mut self.cx.store);

@@ -26,6 +26,8 @@ const TARGET_PERCENT: u64 = 150;
 /// Size, in percent of the use, that must be within reach to end a refusal. The gap keeps a
 /// database that grows and compacts from flapping.
 const RELIEF_PERCENT: u64 = 165;
+/// Gain of free space from which declined offers are worth another look.
+const FREED_MB_MIN: u64 = 64;
 /// Time after which a growth that no offer has advanced counts as refused.
 const OFFER_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -106,6 +108,17 @@ impl VolumeGrowth {
         let unread = AgentDisk::default();
         let room_mb = self.disks.get(agent).unwrap_or(&unread).room_mb(role, held_mb, offered_mb);
         (new_mb > room_mb).then_some(Mismatch::DiskShare { needed_mb: new_mb, room_mb })
+    }
+
+    /// Returns whether a new volume may now fit on a file system that was fuller at the last
+    /// reading.
+    pub fn has_freed_space(&self, reading: &DiskReading) -> bool {
+        reading.agents.iter().any(|(agent, disk)| {
+            let before_mb = self.disks.get(agent).and_then(|earlier| earlier.free_mb);
+            // An agent without volumes is not asked, and its file system then limits nothing.
+            let now_mb = disk.free_mb.unwrap_or(u64::MAX);
+            before_mb.is_some_and(|before_mb| now_mb.saturating_sub(before_mb) >= FREED_MB_MIN)
+        })
     }
 
     /// Notes a reading, and sets the wanted sizes of the measured `volumes`.

@@ -88,6 +88,22 @@ fn many_volumes_get_one_share() {
 }
 
 #[test]
+fn new_volume_is_created_as_soon_as_a_reading_shows_that_the_disk_was_freed() {
+    let mut world = World::new(1);
+    for (free_mb, volume_count) in [(0, 0), (900, 1)] {
+        let disk =
+            AgentDisk { unreserved_mb: 1000, free_mb: Some(free_mb), ..AgentDisk::default() };
+        let agents = [("0".into(), disk)].into();
+        world.deliver(Input::Disks(DiskReading { agents, ..DiskReading::default() }));
+        if free_mb == 0 {
+            world.put(&[owner("db", None)]);
+        }
+        world.run(5.0);
+        assert_eq!(world.cluster.volumes().len(), volume_count, "{free_mb}");
+    }
+}
+
+#[test]
 fn fixed_size_ignores_the_use_and_must_fit_the_share() {
     let mut world = World::new(1);
     world.put(&[owner("db", Some(800))]);
