@@ -17,10 +17,12 @@
 //! 10. *One test build*: see [`test_features`].
 //! 11. *Independent router*: the router's crates depend on no crate of the app scheduler.
 //! 12. *One engine*: see [`engine_calls`].
+//! 13. *Stored names*: see [`stored_names`].
 
 mod engine_calls;
 mod features;
 mod portability;
+mod stored_names;
 mod test_features;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -187,6 +189,7 @@ pub fn run() -> Result<()> {
     violations.extend(test_features::violations(&metadata)?);
     violations.extend(portability::violations()?);
     violations.extend(engine_calls::violations()?);
+    violations.extend(stored_names::violations()?);
     for (path, record) in OWNED_RECORDS {
         let source = std::fs::read_to_string(cargo::root().join(path))
             .with_context(|| format!("cannot read {path}"))?;

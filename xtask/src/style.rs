@@ -1,7 +1,7 @@
 //! Checks the rules of style in `CONTRIBUTING.md` for which rustfmt and clippy have no setting.
 //!
-//! The checks read text, and rely on rustfmt's layout. A parser would slow down the build of
-//! `xtask`, and would not see the code inside macros such as `select!`.
+//! The checks read text, and rely on rustfmt's layout. A parser would not see the code inside
+//! macros such as `select!`.
 
 use std::fmt;
 

@@ -35,7 +35,7 @@ pub type Changes = Vec<(String, Option<Vec<u8>>)>;
 ///    atomic round. A file is migrated whenever it is read, and gets the new number with its next
 ///    write.
 /// 2. Record the new form beside the existing samples, and never edit those. The test of the
-///    samples names the command.
+///    samples names the command. `cargo xtask law` asks for the new names in a scheduler's records.
 /// 3. After a release, add its samples with `tests/conformance/releases/record.sh`, and a test in
 ///    `tests/e2e/recovery/releases.rs`.
 pub struct Format<Data: 'static = Value> {
