@@ -144,6 +144,11 @@ impl Regression {
         visits(responses).requests >= RARE_VISITS
     }
 
+    /// Returns whether the new release fails so often that it needs the old release as an excuse.
+    pub fn is_possible(new: &Responses) -> bool {
+        nearly_all_fail(route_path(new)) || nearly_all_fail(visits(new))
+    }
+
     pub fn find(new: &Responses, baseline: &Baseline) -> Option<Regression> {
         let old = &baseline.responses;
         let between = |new_counts, old_counts: Option<Counts>| {

@@ -8,8 +8,8 @@
 //! visitors, the update waits up to 10 s for the new release's first visitor, and up to a minute
 //! while all its visitors get errors. If both releases fail, the new release stays.
 //!
-//! An instance that restarts during the update gets the whole time to warm up. Until then, its
-//! errors neither excuse the new release nor fail it.
+//! An instance may restart during the update. In its first 30 s, the errors of a warm-up neither
+//! excuse the new release nor fail it.
 //!
 //! An app that stops first is compared with the stored last responses of its old release. During a
 //! pause, the new instances get no requests while an old instance is ready.
@@ -37,7 +37,7 @@ use crate::{Effect, Instance, InstanceId};
 const PATIENCE: Duration = Duration::from_secs(10);
 /// The same time for 502, 503 and 504, with which servers answer while they warm up.
 const WARM_UP_PATIENCE: Duration = Duration::from_secs(30);
-/// Maximum time for which starting instances excuse errors. An app may restart without end.
+/// Maximum time for which starting instances delay a verdict. An app may restart without end.
 const DISTURBANCE_MAX: Duration = Duration::from_mins(5);
 /// Maximum time for which the old instances stay to answer their first `GET`. It exceeds the time
 /// that a router waits for a response.
@@ -70,7 +70,7 @@ struct Comparison {
     lacks_routers: bool,
     /// True while an instance of the new release gets requests.
     is_serving: bool,
-    /// The monotonic time at which the comparison has begun, or `is_serving` has changed.
+    /// The monotonic time at which `is_serving` has changed.
     changed_ns: u64,
 }
 
@@ -143,8 +143,7 @@ impl ResponseCheck {
         }
 
         let awaits_baseline = !self.baseline.is_known();
-        let changed_ns = cx.now.mono_ns;
-        self.comparison = Some(Comparison { awaits_baseline, changed_ns, ..Comparison::default() });
+        self.comparison = Some(Comparison { awaits_baseline, ..Comparison::default() });
         set_timer(instances, AppTimer::Baseline, awaits_baseline.then_some(BASELINE_WAIT_MAX), cx);
 
         let id = &releases.newest().id;
@@ -185,9 +184,6 @@ impl ResponseCheck {
             return false;
         }
 
-        let is_disturbed = is_disturbed
-            || is_warm_up(sample.old.error_status)
-                && comparison.awaits_warm_up(Mark::Stale, instances, cx);
         let outline = self.baseline.outline();
         let is_excused = is_disturbed && sample.old.error_status != 0 && self.baseline.has_worked();
         if !sample.old.is_empty() && !is_excused {
@@ -303,7 +299,11 @@ impl Comparison {
 
         set_timer(instances, AppTimer::Verdict, Some(SILENCE_MAX), cx);
         let Some(regression) = Regression::find(&recent, baseline) else {
-            let is_open = cx.now.since(self.changed_ns) < baseline.wait_for_visitors(&recent);
+            let may_lose_excuse = Regression::is_possible(&recent)
+                && is_warm_up(baseline.responses.error_status)
+                && self.awaits_warm_up(Mark::Stale, instances, cx);
+            let is_open = may_lose_excuse
+                || cx.now.since(self.changed_ns) < baseline.wait_for_visitors(&recent);
             if is_open && matches!(self.verdict, Verdict::Good) {
                 withdraw_approval(instances, cx);
             }
