@@ -14,11 +14,13 @@ use crate::cargo;
 /// Each line has a file, a type, and the stored names of that type.
 const LIST: &str = "tests/conformance/records/names.txt";
 /// Git's patterns for the checked files. The manual defines the names of APIs and of packages.
-const FILES: [&str; 7] = [
+const FILES: [&str; 9] = [
     "frameworks/*/core/src/*.rs",
     "frameworks/instances/src/*.rs",
     "frameworks/journal/src/*.rs",
     "frameworks/toolkit/src/*.rs",
+    "router/protocol/src/comparison.rs",
+    "router/protocol/src/route.rs",
     ":!frameworks/services/core/src/api.rs",
     ":!frameworks/services/core/src/package.rs",
     ":!frameworks/services/core/src/package",
@@ -110,10 +112,11 @@ fn field_names(fields: &Fields) -> BTreeSet<String> {
     fields.iter().filter_map(|field| stored_name(field.ident.as_ref()?, &field.attrs)).collect()
 }
 
-/// Returns `None` for a field or variant that is not stored.
+/// Returns `None` for a field or variant whose name is not stored.
 fn stored_name(name: &Ident, attributes: &[Attribute]) -> Option<String> {
-    let is_stored = option(attributes, "serde", "skip").is_none();
-    is_stored.then(|| option(attributes, "serde", "rename").unwrap_or_else(|| name.to_string()))
+    let serde = |name: &str| option(attributes, "serde", name);
+    let is_stored = serde("skip").is_none() && serde("flatten").is_none();
+    is_stored.then(|| serde("rename").unwrap_or_else(|| name.to_string()))
 }
 
 /// Returns the value of `#[attribute(name = "value")]`, which is empty for `#[attribute(name)]`.
