@@ -40,7 +40,9 @@ pub fn finding(routers: &[RouterStatus], joined: usize) -> Finding {
     if let Some(status) = faulty {
         remedies.push(format!("check the router {}; see `mezzo routes`", status.router.name));
     } else if connected < expected {
-        remedies.push("start the routers of `mezzo cluster ls` that `mezzo routes` lacks".into());
+        remedies.push(
+            "start or upgrade the routers of `mezzo cluster ls` that `mezzo routes` lacks".into(),
+        );
     } else if routers.is_empty() {
         remedies.push("start `mezzo router`, unless another proxy serves the routes".into());
     }

@@ -185,7 +185,7 @@ async fn read_messages(mut incoming: Incoming, reject: oneshot::Sender<Status>, 
     if let Err(status) = forward(&mut incoming).await
         && is_unreadable(&status)
     {
-        let event = "could not read a message from an agent; closing the agent's connection";
+        let event = "refused a message from an agent; closing the agent's connection";
         log_refusal(&span, incoming.principal.as_deref(), status.message(), event);
         // The receiver is gone if the agent has disconnected.
         let _ = reject.send(status);

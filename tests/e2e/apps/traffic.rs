@@ -100,6 +100,19 @@ fn update_rollback_and_graceful_drain_fail_no_request() {
 }
 
 #[test]
+fn scheduler_refuses_and_names_a_router_of_an_unsupported_release() {
+    let fixture = Fixture::start();
+    let report = json!({ "process": 1, "router": { "name": "edge-1" } });
+
+    fixture.expect(400, "POST", "/mezzo/v1/router/reports", &report);
+
+    wait("the refusal in the log", || {
+        let is_refusal = |line: &str| line.contains("edge-1") && line.contains("masters' release");
+        fixture.marathon.logs().lines().any(is_refusal).then_some(())
+    });
+}
+
+#[test]
 fn route_belongs_to_one_group_and_ends_with_its_apps() {
     let fixture = Fixture::start();
     let router = fixture.marathon.router_address();

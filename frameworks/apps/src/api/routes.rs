@@ -7,6 +7,7 @@ use axum::body::Body;
 use axum::response::IntoResponse;
 use http::uri::Authority;
 use http::{HeaderMap, StatusCode};
+use mezzo_access::may_log_refusal;
 use mezzo_apps_certificates::Obstacle;
 use mezzo_apps_core::Command;
 use mezzo_apps_model::routing::{
@@ -184,7 +185,12 @@ pub(super) async fn report(
     let text = read_body(headers, body, REPORT_BYTES_MAX, &replica.limits, &replica.budget).await?;
     let report = text.parse(|bytes| serde_json::from_slice::<Report>(&bytes)).await?;
     if !report.passes_tls {
-        return Err(ApiError::RouterTooOld);
+        // Such a router does not log the answer.
+        let (router, reason) = (report.router.name, ApiError::RouterTooOld);
+        if may_log_refusal(call.caller.name(), router.len()) {
+            tracing::warn!(router, %reason, "refused the report of a router");
+        }
+        return Err(reason);
     }
 
     node.routers.change(|fleet| fleet.record(Instant::now(), call.caller.name(), report));

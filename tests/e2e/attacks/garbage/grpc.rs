@@ -190,10 +190,7 @@ async fn master_logs_and_returns_reason_for_unreadable_agent_message() {
 
     let status = response.into_inner().message().await.expect_err("the stream should be rejected");
     assert!(status.message().contains("Missing required fields"), "{status}");
-    assert_eq!(
-        cluster.count_log_lines(Daemon::Master, "could not read a message from an agent"),
-        1
-    );
+    assert_eq!(cluster.count_log_lines(Daemon::Master, "refused a message from an agent"), 1);
     assert_ne!(cluster.count_log_lines(Daemon::Master, "agent_link{peer="), 0);
 }
 
