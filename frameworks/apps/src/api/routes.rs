@@ -186,7 +186,8 @@ pub(super) async fn report(
     let report = text.parse(|bytes| serde_json::from_slice::<Report>(&bytes)).await?;
     if !report.passes_tls {
         // Such a router does not log the answer.
-        let (router, reason) = (report.router.name, ApiError::RouterTooOld);
+        let router = report.router.name;
+        let reason = ApiError::RouterTooOld;
         if may_log_refusal(call.caller.name(), router.len()) {
             tracing::warn!(router, %reason, "refused the report of a router");
         }
