@@ -20,8 +20,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use mezzo_apps_model::App;
 use mezzo_apps_model::routing::{Counts, Responses, Sample};
+use mezzo_apps_model::{App, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::instances::Instances;
@@ -72,6 +72,9 @@ struct Comparison {
     is_serving: bool,
     /// The monotonic time at which `is_serving` has changed.
     changed_ns: u64,
+    /// Set once the old release has answered as in a warm-up. It outlasts the instance and its
+    /// errors, because the baseline takes seconds to recover.
+    old_warm_up_end: Option<Timestamp>,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -182,6 +185,11 @@ impl ResponseCheck {
         let Some(comparison) = &mut self.comparison else { return false };
         if sample.release != instances.target().app.config_version().unix_ms() {
             return false;
+        }
+
+        if is_warm_up(sample.old.error_status) {
+            let end = warm_up_end(instances, Mark::Stale);
+            comparison.old_warm_up_end = comparison.old_warm_up_end.max(end);
         }
 
         let outline = self.baseline.outline();
@@ -299,9 +307,8 @@ impl Comparison {
 
         set_timer(instances, AppTimer::Verdict, Some(SILENCE_MAX), cx);
         let Some(regression) = Regression::find(&recent, baseline) else {
-            let may_lose_excuse = Regression::is_possible(&recent)
-                && is_warm_up(baseline.responses.error_status)
-                && self.awaits_warm_up(Mark::Stale, instances, cx);
+            let may_lose_excuse =
+                Regression::is_possible(&recent) && self.awaits_warm_up(self.old_warm_up_end, cx);
             let is_open = may_lose_excuse
                 || cx.now.since(self.changed_ns) < baseline.wait_for_visitors(&recent);
             if is_open && matches!(self.verdict, Verdict::Good) {
@@ -323,19 +330,23 @@ impl Comparison {
 
         let patience = if is_warming_up { WARM_UP_PATIENCE } else { PATIENCE };
         let has_lasted = cx.now.since(since_ns) >= patience
-            && !(is_warming_up && self.awaits_warm_up(Mark::Current, instances, cx));
+            && !(is_warming_up && self.awaits_warm_up(warm_up_end(instances, Mark::Current), cx));
         (still_fails && has_lasted).then_some(regression)
     }
 
-    /// Returns whether an instance of the `Current` or the `Stale` release may still warm up.
-    fn awaits_warm_up(&self, mark: Mark, instances: &Instances, cx: &Context) -> bool {
-        let is_young = |instance: &Instance| {
-            let age = instance.task.started_at.map(|start| cx.time().since(start));
-            instances.target().is_current(instance) == (mark == Mark::Current)
-                && age.is_some_and(|age| age < WARM_UP_PATIENCE)
-        };
-        cx.now.since(self.changed_ns) < DISTURBANCE_MAX && is_any_routed(instances, mark, is_young)
+    fn awaits_warm_up(&self, end: Option<Timestamp>, cx: &Context) -> bool {
+        cx.now.since(self.changed_ns) < DISTURBANCE_MAX && end.is_some_and(|end| cx.time() < end)
     }
+}
+
+/// Returns the time by which all routed instances of the `Current` or the `Stale` release must have
+/// warmed up.
+fn warm_up_end(instances: &Instances, mark: Mark) -> Option<Timestamp> {
+    let is_of_release =
+        |instance: &Instance| instances.target().is_current(instance) == (mark == Mark::Current);
+    let marked = instances.marked(mark).flat_map(|key| instances.slot(key));
+    let routed = marked.filter(|instance| instance.is_routed() && is_of_release(instance));
+    Some(routed.filter_map(|instance| instance.task.started_at).max()?.plus(WARM_UP_PATIENCE))
 }
 
 /// Returns whether servers answer with `status` while they warm up.
