@@ -141,7 +141,7 @@ impl ResponseCheck {
 
     fn start_comparing(&mut self, releases: &Releases, instances: &Instances, cx: &mut Context) {
         let is_stable = |instance: &Instance| releases.has_proven(&instance.app);
-        if !self.baseline.is_known() && !is_any_routed(instances, Mark::Stale, is_stable) {
+        if !self.baseline.is_known() && !routed(instances, Mark::Stale).any(is_stable) {
             return;
         }
 
@@ -281,7 +281,7 @@ impl Comparison {
     /// Starts anew whenever the new release gets its first instance, or loses its last instance.
     fn review(&mut self, instances: &Instances, cx: &mut Context) {
         let is_current = |instance: &Instance| instances.target().is_current(instance);
-        let is_serving = is_any_routed(instances, Mark::Current, is_current);
+        let is_serving = routed(instances, Mark::Current).any(is_current);
         if is_serving != self.is_serving {
             self.is_serving = is_serving;
             self.changed_ns = cx.now.mono_ns;
@@ -342,11 +342,11 @@ impl Comparison {
 /// Returns the time by which all routed instances of the `Current` or the `Stale` release must have
 /// warmed up.
 fn warm_up_end(instances: &Instances, mark: Mark) -> Option<Timestamp> {
-    let is_of_release =
-        |instance: &Instance| instances.target().is_current(instance) == (mark == Mark::Current);
-    let marked = instances.marked(mark).flat_map(|key| instances.slot(key));
-    let routed = marked.filter(|instance| instance.is_routed() && is_of_release(instance));
-    Some(routed.filter_map(|instance| instance.task.started_at).max()?.plus(WARM_UP_PATIENCE))
+    let last_start = routed(instances, mark)
+        .filter(|instance| instances.target().is_current(instance) == (mark == Mark::Current))
+        .filter_map(|instance| instance.task.started_at)
+        .max()?;
+    Some(last_start.plus(WARM_UP_PATIENCE))
 }
 
 /// Returns whether servers answer with `status` while they warm up.
@@ -359,9 +359,10 @@ fn is_checked(app: &App) -> bool {
         && app.mezzo.routes.iter().any(|route| route.protocol.has_requests())
 }
 
-fn is_any_routed(instances: &Instances, mark: Mark, selects: impl Fn(&Instance) -> bool) -> bool {
-    let mut marked = instances.marked(mark).flat_map(|key| instances.slot(key));
-    marked.any(|instance| instance.is_routed() && selects(instance))
+/// Returns the routed instances in the slots with that `mark`. A slot may have both releases.
+fn routed(instances: &Instances, mark: Mark) -> impl Iterator<Item = &Instance> {
+    let marked = instances.marked(mark).flat_map(|key| instances.slot(key));
+    marked.filter(|instance| instance.is_routed())
 }
 
 /// Keeps the instances that were available before a regression from replacing old instances.
