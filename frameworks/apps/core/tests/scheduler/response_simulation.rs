@@ -31,7 +31,7 @@ fn promises_hold_for_seeds_0_to_19() {
 /// In these seeds, an old or a new instance restarts during the update, and warms up again.
 #[test]
 fn restart_with_a_warm_up_changes_no_verdict() {
-    for seed in [124, 199, 403, 659] {
+    for seed in [124, 199, 214, 403, 659, 709] {
         simulate(seed);
     }
 }
