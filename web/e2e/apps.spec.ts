@@ -25,7 +25,7 @@ test("the editor marks errors and keeps a draft, and a waiting app says why", as
   await expect(user.main).toContainText("No apps yet");
 });
 
-test("an app is scaled, promoted, rolled back after failures, and suspended with its group", async ({
+test("an app is scaled, promoted, rolled back after failures, and stopped with its group", async ({
   page,
   user,
   request,
@@ -70,8 +70,8 @@ test("an app is scaled, promoted, rolled back after failures, and suspended with
   await expect(user.header).toContainText("Running");
   await user.follow("shop");
   await expect(user.rows("Apps", "web")).toContainText("Running");
-  await user.perform("Suspend");
-  await expect(user.rows("Apps", "web")).toContainText("Suspended");
+  await user.perform("Stop");
+  await expect(user.rows("Apps", "web")).toContainText("Stopped");
 });
 
 test("a job is created and run again", async ({ page, user }) => {

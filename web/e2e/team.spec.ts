@@ -28,7 +28,7 @@ test("a developer sees her own routes, backups and logins", async ({ page, user 
     await expect(user.rows("Instances")).toContainText("web.0");
 
     await user.follow("Routes and certificates");
-    await expect(user.rows("Routes")).toHaveText(/shop.example.org.*Serving\/shop\/web1$/);
+    await expect(user.rows("Routes")).toHaveText(/shop.example.org.*Ready\/shop\/web1$/);
     await expect(user.rows("Certificates")).toHaveText(
       /Validrcgen self signed certSecret tls@1in /,
     );
@@ -47,7 +47,7 @@ test("a developer sees her own routes, backups and logins", async ({ page, user 
 
     await user.openScreen("Users");
     await expect(user.main).toContainText(/developerRolesshop.*Only administrators see/);
-    await expect(user.rows("CI logins")).toHaveText(/^deployannExpires soon.*in 1 d$/);
+    await expect(user.rows("CI logins")).toHaveText(/^deployannExpiring.*in 1 d$/);
     await expect(user.rows("Computers")).toHaveText(/^ann/);
 
     expectNoSecrets(received());
@@ -78,7 +78,7 @@ test("an administrator sees all roles, and nothing green during a silence", asyn
     await expect(user.main).toContainText("The masters' state has no backup");
 
     await user.openScreen("Routes");
-    await expect(user.rows("Routes")).toHaveText([/bank.example.org.*Failed/, /Serving/]);
+    await expect(user.rows("Routes")).toHaveText([/bank.example.org.*Failed/, /Ready/]);
     await expect(user.rows("Certificates", "bank")).toContainText("Missing");
     await expect(user.main.getByRole("alert").first()).toContainText(/bank.example.org.*ACME/);
     await expect(user.rows("Routers")).toContainText("Connected");
@@ -91,7 +91,7 @@ test("an administrator sees all roles, and nothing green during a silence", asyn
     } finally {
       askHarness("thaw the scheduler");
     }
-    await expect(user.rows("Routes", "shop")).toContainText("Serving");
+    await expect(user.rows("Routes", "shop")).toContainText("Ready");
   } finally {
     proxy.stop();
   }

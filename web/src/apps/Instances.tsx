@@ -85,7 +85,7 @@ export function Instances({
           <Empty icon={Box} title="No instance runs">
             {status.target === 0 &&
               (status.autoscale
-                ? "Requests do not start a suspended app."
+                ? "Requests do not start a stopped app."
                 : "Scale the app to start it again.")}
           </Empty>
         )}

@@ -1,5 +1,6 @@
 import { SilentFor } from "../agents/Silence";
 import { Badge, type Tone } from "../components/Badge";
+import type { StateWord } from "../components/stateWords";
 import { formatConstant } from "../format";
 import type { AppStatus, Instance, Outcome, Run } from "./model";
 
@@ -8,7 +9,7 @@ type State = Instance["state"] | Run["state"] | Outcome;
 /** Time after which an app is degraded if the instances that it has added are not ready. */
 const SCALING_MS = 120_000;
 
-const TONES: Record<State, Tone> = {
+export const TONES: Record<State, Tone> = {
   starting: "busy",
   ready: "good",
   unhealthy: "bad",
@@ -23,6 +24,13 @@ const TONES: Record<State, Tone> = {
   returned: "bad",
   "partly returned": "bad",
   replaced: "idle",
+};
+
+const RUN_WORDS: Record<Run["state"], StateWord> = {
+  active: "Active",
+  succeeded: "Succeeded",
+  failed: "Failed",
+  stopped: "Stopped",
 };
 
 /** Shows the state of an instance, a run or a release. */
@@ -50,7 +58,7 @@ export function needsAttention(status: AppStatus): boolean {
   return status.held || hasWarning || tone === "bad" || tone === "warning";
 }
 
-function appState(status: AppStatus): [Tone, string] {
+function appState(status: AppStatus): [Tone, StateWord] {
   const { app, target, ready, unknown, deployment, waiting, gaveUp } = status;
   if (status.down) return ["bad", "Down"];
   if (gaveUp) return ["bad", "Failed"];
@@ -62,8 +70,8 @@ function appState(status: AppStatus): [Tone, string] {
   if (status.crashWarning || status.routeWarning) return ["warning", "Degraded"];
   if (status.sleeping) return ["idle", "Sleeping"];
   if (status.completed && target === 0) return ["good", "Completed"];
-  if (app.instances === 0) return ["idle", "Suspended"];
-  if (ready < target && isScalingUp(status)) return ["busy", ready > 0 ? "Scaling" : "Waking"];
+  if (app.instances === 0) return ["idle", "Stopped"];
+  if (ready < target && isScalingUp(status)) return ["busy", "Starting"];
   return ready < target ? ["warning", "Degraded"] : ["good", "Running"];
 }
 
@@ -74,10 +82,9 @@ function isScalingUp({ autoscale, ready, lastFailure }: AppStatus): boolean {
   return ready >= decision.from && Date.now() - Date.parse(decision.time) < SCALING_MS;
 }
 
-function jobState({ app, lastRun, unknown, waiting }: AppStatus): [Tone, string] {
+function jobState({ app, lastRun, unknown, waiting }: AppStatus): [Tone, StateWord] {
   if (unknown) return ["warning", "Unknown"];
   if (lastRun?.state === "active") return waiting ? ["warning", "Waiting"] : ["busy", "Active"];
   if (app.mezzo.job?.schedule?.suspended) return ["idle", "Suspended"];
-  if (lastRun) return [TONES[lastRun.state], formatConstant(lastRun.state)];
-  return ["idle", app.mezzo.job?.schedule ? "Scheduled" : "Not run"];
+  return lastRun ? [TONES[lastRun.state], RUN_WORDS[lastRun.state]] : ["idle", "Idle"];
 }

@@ -100,6 +100,6 @@ function Storages({ rows }: { rows: StorageRow[] }) {
 }
 
 function bucketOf({ location }: StorageRow) {
-  if (location === "none") return <StatusBadge status={{ tone: "warning", label: "None" }} />;
+  if (location === "none") return <StatusBadge status={{ tone: "warning", label: "Missing" }} />;
   return location === "hidden" ? <span className="muted">Hidden</span> : location.url;
 }

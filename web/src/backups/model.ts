@@ -72,7 +72,7 @@ function failureOf({ plans }: ServiceStatus): string | undefined {
 /** `now` is in Unix seconds. */
 export function mastersState({ overdueAt, problem }: MastersBackup, now: number): Status {
   if (Date.parse(overdueAt) <= now * 1000) return { tone: "bad", label: "Overdue" };
-  return problem ? { tone: "warning", label: "Warning" } : { tone: "good", label: "Up to date" };
+  return problem ? { tone: "warning", label: "Degraded" } : { tone: "good", label: "Up to date" };
 }
 
 export interface StorageRow {

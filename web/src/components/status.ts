@@ -2,12 +2,13 @@
 
 import { formatList } from "../format";
 import type { Tone } from "./Badge";
+import type { StateWord } from "./stateWords";
 
 const URGENCY: Tone[] = ["bad", "warning", "busy", "idle", "good"];
 
 export interface Status {
   tone: Tone;
-  label: string;
+  label: StateWord;
 }
 
 export interface Problem {

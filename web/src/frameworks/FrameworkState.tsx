@@ -2,7 +2,7 @@ import type { FrameworkRow } from "../api/protocol";
 import { Badge, type Tone } from "../components/Badge";
 import { formatConstant } from "../format";
 
-const TONES: Record<FrameworkRow["state"], Tone> = {
+export const TONES: Record<FrameworkRow["state"], Tone> = {
   active: "good",
   inactive: "idle",
   disconnected: "warning",

@@ -90,11 +90,11 @@ function MasterState({ master: { leads, active, votes } }: { master: Master }) {
   if (leads)
     return (
       <Badge tone="good">
-        <strong>Leader</strong>
+        <strong>Leading</strong>
       </Badge>
     );
-  if (!active) return <Badge tone="bad">Down</Badge>;
-  return votes ? <Badge tone="good">Follower</Badge> : <Badge tone="busy">Learner</Badge>;
+  if (!active) return <Badge tone="bad">Silent</Badge>;
+  return votes ? <Badge tone="good">Following</Badge> : <Badge tone="busy">Joining</Badge>;
 }
 
 function HandOver({ successor: { nodeId, address } }: { successor: Master }) {

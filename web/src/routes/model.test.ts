@@ -30,21 +30,21 @@ const label = (route: Partial<RouteStatus>, router: Partial<RouterStatus> = {}) 
   routeState({ ...ROUTE, ...route }, [{ ...ROUTER, ...router }]).label;
 
 test("a route serves only with an instance, a router and no problem", () => {
-  expect(label({})).toBe("Serving");
-  expect(label({ backends: [] })).toBe("No instance");
-  expect(label({ ready: 0 })).toBe("Not ready");
+  expect(label({})).toBe("Ready");
+  expect(label({ backends: [] })).toBe("Down");
+  expect(label({ ready: 0 })).toBe("Unhealthy");
   expect(label({ backends: [], sleeping: true })).toBe("Sleeping");
   expect(label({ sleeping: true }, { connected: false })).toBe("No router");
   expect(label({ published: false })).toBe("Not published");
   expect(label({ failed: true })).toBe("Failed");
   expect(label({ unreached: true })).toBe("Unreachable");
-  expect(label({ problems: ["the renewal is under way"] })).toBe("Warning");
+  expect(label({ problems: ["the renewal is under way"] })).toBe("Degraded");
 });
 
 test("a broken path counts only for the routes that use its port", () => {
   const path = { app: "/shop/web", host: "10.0.0.1", refused: true, failsClients: true };
   expect(label({}, { brokenPaths: [{ ...path, ports: [31000] }] })).toBe("Unreachable");
-  expect(label({}, { brokenPaths: [{ ...path, ports: [31001] }] })).toBe("Serving");
+  expect(label({}, { brokenPaths: [{ ...path, ports: [31001] }] })).toBe("Ready");
   expect(routerState({ ...ROUTER, brokenPaths: [{ ...path, ports: [1] }] }).tone).toBe("warning");
 });
 

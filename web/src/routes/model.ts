@@ -25,17 +25,17 @@ export function routeState(route: RouteStatus, routers: RouterStatus[]): Status 
   // Another proxy may serve the route.
   if (!routers.some(({ connected }) => connected)) return { tone: "warning", label: "No router" };
   if (route.sleeping) return { tone: "idle", label: "Sleeping" };
-  if (route.backends.length === 0) return { tone: "bad", label: "No instance" };
+  if (route.backends.length === 0) return { tone: "bad", label: "Down" };
 
   const broken = routers.flatMap(({ brokenPaths }) => brokenPaths.filter(leadsTo(route)));
   if (route.unreached || broken.some(({ failsClients }) => failsClients)) {
     return { tone: "bad", label: "Unreachable" };
   }
   // The routers try unready instances as their last resort.
-  if (route.ready === 0) return { tone: "warning", label: "Not ready" };
+  if (route.ready === 0) return { tone: "warning", label: "Unhealthy" };
   if (route.certificate?.state === "pending") return { tone: "busy", label: "Pending" };
-  if (route.problems.length > 0 || broken.length > 0) return { tone: "warning", label: "Warning" };
-  return { tone: "good", label: "Serving" };
+  if (route.problems.length > 0 || broken.length > 0) return { tone: "warning", label: "Degraded" };
+  return { tone: "good", label: "Ready" };
 }
 
 function leadsTo({ backends }: RouteStatus) {
@@ -45,7 +45,7 @@ function leadsTo({ backends }: RouteStatus) {
 
 export function routerState(router: RouterStatus): Status {
   if (!router.connected) return { tone: "bad", label: "Silent" };
-  if (routerProblems(router).length > 0) return { tone: "warning", label: "Warning" };
+  if (routerProblems(router).length > 0) return { tone: "warning", label: "Degraded" };
   return { tone: "good", label: "Connected" };
 }
 
@@ -54,7 +54,7 @@ export function problemsOf({ routes, routers }: RouteOverview): Problem[] {
   const ofRoutes = routes.flatMap((route) => {
     const { tone, label } = routeState(route, routers);
     const texts = [...route.problems];
-    if (label === "No instance" || label === "Not ready") {
+    if (label === "Down" || label === "Unhealthy") {
       texts.push(`no instance is ready; run \`mezzo app explain ${route.apps[0]}\``);
     }
     return texts.map((text): Problem => ({ tone, subject: route.url, text }));

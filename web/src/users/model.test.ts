@@ -16,7 +16,7 @@ const LOGIN: LoginRow = {
 
 test("a CI login warns a week before it expires, and a computer's login never", () => {
   const labels = [82, 84, 90].map((day) => loginState(LOGIN, day * DAY).label);
-  expect(labels).toEqual(["Valid", "Expires soon", "Expired"]);
+  expect(labels).toEqual(["Valid", "Expiring", "Expired"]);
   expect(loginProblem({ ...LOGIN, name: null, expiresAt: null }, 1000 * DAY)).toEqual([]);
 });
 

@@ -26,7 +26,7 @@ export function loginState({ rights, expiresAt }: LoginRow, now: number): Status
   const left = (expiresAt ?? Infinity) - now;
   if (left <= 0) return { tone: "bad", label: "Expired" };
   if (!rights) return { tone: "bad", label: "Suspended" };
-  if (left < WARNING_PERIOD) return { tone: "warning", label: "Expires soon" };
+  if (left < WARNING_PERIOD) return { tone: "warning", label: "Expiring" };
   return { tone: "good", label: "Valid" };
 }
 

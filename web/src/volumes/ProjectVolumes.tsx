@@ -2,14 +2,15 @@ import { useMachineNames } from "../agents/useMachineNames";
 import { useScheduler } from "../apps/api";
 import type { InstanceVolume, VolumeState } from "../apps/model";
 import { lastSegment } from "../apps/paths";
-import { Badge, type Tone } from "../components/Badge";
+import { StatusBadge } from "../components/Badge";
 import { Card } from "../components/Card";
 import { Notice } from "../components/Notice";
+import type { Status } from "../components/status";
 import { type Column, Table } from "../components/Table";
 import { formatMebibytes } from "../format";
 import { nameOf } from "./names";
 
-const STATES: Record<VolumeState, { tone: Tone; label: string }> = {
+const STATES: Record<VolumeState, Status> = {
   used: { tone: "good", label: "In use" },
   idle: { tone: "idle", label: "Idle" },
   kept: { tone: "idle", label: "Kept" },
@@ -43,7 +44,7 @@ const COLUMNS: Column<InstanceVolume>[] = [
 ];
 
 export function ProjectVolumeState({ state }: { state: VolumeState }) {
-  return <Badge tone={STATES[state].tone}>{STATES[state].label}</Badge>;
+  return <StatusBadge status={STATES[state]} />;
 }
 
 /** Follows the volumes in the group `id`, or those that the app `id` owns or mounts. */

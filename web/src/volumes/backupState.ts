@@ -9,7 +9,7 @@ export function stateOf(backups: SetBackups): Status {
   if (backups.overdue) return { tone: "bad", label: "Overdue" };
   if (!backups.hasStorage) return { tone: "warning", label: "No storage" };
   if (!backups.lastBackup) return { tone: "busy", label: "Pending" };
-  if (backups.lastBackup.warning) return { tone: "warning", label: "Warning" };
+  if (backups.lastBackup.warning) return { tone: "warning", label: "Degraded" };
   return { tone: "good", label: "Up to date" };
 }
 

@@ -52,7 +52,7 @@ export function AppActions({ status }: { status: AppStatus }) {
           </AppAction>
           <AppAction
             status={status}
-            label="Suspend"
+            label="Stop"
             icon={Pause}
             command={`mezzo app scale ${id} 0`}
             deploys

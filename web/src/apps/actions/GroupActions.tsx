@@ -36,8 +36,8 @@ export function GroupActions({ group, kind }: { group: string; kind: Kind }) {
         <ForceField />
       </ActionButton>
       <ActionButton
-        label="Suspend"
-        title={`Suspend all apps in ${group}`}
+        label="Stop"
+        title={`Stop all apps in ${group}`}
         icon={Pause}
         denied={denied}
         {...planned("scale", group, () => ({ factor: 0 }))}

@@ -1,0 +1,19 @@
+import { readFileSync } from "node:fs";
+import { expect, test } from "vitest";
+import { AGENT_STATES } from "../agents/AgentState";
+import { TONES as APP_TONES } from "../apps/states";
+import { formatConstant } from "../format";
+import { TONES as FRAMEWORK_TONES } from "../frameworks/FrameworkState";
+import { TONES as SERVICE_TONES } from "../services/model";
+import { STATE_WORDS } from "./stateWords";
+
+test("the glossary defines each state that the page shows", () => {
+  const manual = readFileSync(new URL("../../../docs/concepts.md", import.meta.url), "utf8");
+  const glossary = manual.slice(manual.indexOf("## States"), manual.indexOf("## Further terms"));
+
+  const tables = [AGENT_STATES, APP_TONES, FRAMEWORK_TONES, SERVICE_TONES];
+  const ofServers = tables.flatMap((table) => Object.keys(table)).map(formatConstant);
+  const words = [...STATE_WORDS, ...ofServers].map((word) => word.toLowerCase());
+
+  expect(words.filter((word) => !glossary.includes(`\`${word}\``))).toEqual([]);
+});
