@@ -8,11 +8,12 @@
 //! visitors, the update waits up to 10 s for the new release's first visitor, and up to a minute
 //! while all its visitors get errors. If both releases fail, the new release stays.
 //!
-//! An instance may restart during the update. In its first 30 s, the errors of a warm-up neither
-//! excuse the new release nor fail it.
+//! An instance may restart during the update. For 30 s after it has become healthy, the errors of a
+//! warm-up neither excuse the new release nor fail it.
 //!
-//! An app that stops first is compared with the stored last responses of its old release. During a
-//! pause, the new instances get no requests while an old instance is ready.
+//! An app that stops first is compared with the stored last responses of its old release, even if
+//! those failed, because a repair must not wait. During a pause, the new instances get no requests
+//! while an old instance is ready.
 //!
 //! Nothing is judged without a ready old instance or without a router, in a rollback, or for a
 //! request to `/v2`. If the routers fall silent, their last report decides.
@@ -25,7 +26,7 @@ use mezzo_apps_model::{App, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::instances::Instances;
-use super::regression::{Baseline, Recent, Regression};
+use super::regression::{Baseline, Recent, Regression, VISIT_AGE_MAX};
 use super::releases::Releases;
 use super::target::Mark;
 use crate::context::Context;
@@ -72,8 +73,8 @@ struct Comparison {
     is_serving: bool,
     /// The monotonic time at which `is_serving` has changed.
     changed_ns: u64,
-    /// Set once the old release has answered as in a warm-up. It outlasts the instance and its
-    /// errors, because the baseline takes seconds to recover.
+    /// The time by which the errors of a warm-up of the old release must have left the baseline. It
+    /// outlasts the instance and its errors.
     old_warm_up_end: Option<Timestamp>,
 }
 
@@ -188,7 +189,7 @@ impl ResponseCheck {
         }
 
         if is_warm_up(sample.old.error_status) {
-            let end = warm_up_end(instances, Mark::Stale);
+            let end = warm_up_end(instances, Mark::Stale).map(|end| end.plus(VISIT_AGE_MAX));
             comparison.old_warm_up_end = comparison.old_warm_up_end.max(end);
         }
 
@@ -342,11 +343,11 @@ impl Comparison {
 /// Returns the time by which all routed instances of the `Current` or the `Stale` release must have
 /// warmed up.
 fn warm_up_end(instances: &Instances, mark: Mark) -> Option<Timestamp> {
-    let last_start = routed(instances, mark)
+    let last_opening = routed(instances, mark)
         .filter(|instance| instances.target().is_current(instance) == (mark == Mark::Current))
-        .filter_map(|instance| instance.task.started_at)
+        .filter_map(|instance| instance.task.health.first_success.or(instance.task.started_at))
         .max()?;
-    Some(last_start.plus(WARM_UP_PATIENCE))
+    Some(last_opening.plus(WARM_UP_PATIENCE))
 }
 
 /// Returns whether servers answer with `status` while they warm up.

@@ -1,6 +1,7 @@
 //! Releases that are judged by their responses.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use mezzo_apps_core::{Change, Command, Plan, Source};
 use mezzo_apps_model::api::DeploymentState::{
@@ -242,6 +243,27 @@ fn one_broken_path_rolls_nothing_back() {
 fn broken_path_does_not_cut_a_warm_up_short() {
     for visitors in [&[(BUGGY_PATH, 100)][..], &[(BUGGY_PATH, 100), (1, 1)]] {
         assert_eq!(outcomes("warm", &Router::with(visitors)), [Succeeded; 2], "{visitors:?}");
+    }
+}
+
+#[test]
+fn warm_up_of_an_old_instance_that_opens_its_port_late_excuses_no_release() {
+    for (visitors, seconds) in [(CROWD, 20), (CROWD, 29), (&[], 29), (&[(1, 1)], 29)] {
+        let slow_warm_up = Duration::from_secs(seconds);
+        let mut router = Router { slow_warm_up, ..Router::with(visitors) };
+        let mut world = serving(1, &json!({"cmd": "slow"}), &router);
+        world.run(90.0);
+
+        world.kill(&world.ids(WEB)[0], false).unwrap();
+        world.run(10.0);
+        while world.scheduler.backends(&id(WEB)).next().is_none() {
+            world.run(0.5);
+        }
+        let plan = update(&mut world, json!({"cmd": "500"}));
+        router.run(&mut world, 120.0);
+
+        let outcome = (world.state(&plan), world.commands(WEB));
+        assert_eq!(outcome, (Failed, vec!["slow".to_owned()]), "{seconds} s, {visitors:?}");
     }
 }
 
