@@ -34,6 +34,10 @@ pub struct Checker {
     /// For each app, the lowest minimum health of the definitions that may be in effect.
     minimums: BTreeMap<String, usize>,
     launched: BTreeMap<String, Task>,
+    /// The tasks without any check. They are healthy as soon as they run.
+    unchecked: BTreeSet<String>,
+    /// The ids that may be launched once more, after a restore.
+    reusable: BTreeSet<String>,
     owners: BTreeMap<String, Slot>,
     volume_sizes: BTreeMap<String, Scalar>,
     /// The volumes of the tasks that have run.
@@ -49,7 +53,7 @@ pub struct Checker {
 
 impl Checker {
     pub fn launches(&self) -> usize {
-        self.launched.len()
+        self.launched.len() - self.reusable.len()
     }
 
     pub fn definition(&mut self, id: &str, app: Option<&App>, is_deploying: bool) {
@@ -89,9 +93,10 @@ impl Checker {
                 self.states.insert(status.task_id.value.clone(), status.state());
                 // An update from before the first health check can follow a newer answer to
                 // RECONCILE.
+                let is_unchecked = self.unchecked.contains(&status.task_id.value);
                 let healthy = self.healthy.entry(status.task_id.value.clone()).or_default();
-                *healthy =
-                    status.state() == TaskState::TaskRunning && status.healthy.unwrap_or(*healthy);
+                *healthy = status.state() == TaskState::TaskRunning
+                    && status.healthy.unwrap_or(*healthy || is_unchecked);
             }
             Input::AgentConditions(event) => {
                 for condition in &event.conditions {
@@ -207,8 +212,10 @@ impl Checker {
     }
 
     /// Allows the ids of ended tasks again, because a scheduler cannot know them after a restore.
+    /// The tasks stay known, because a silent agent may still have their updates.
     pub fn forget_task_ids(&mut self, cluster: &Cluster) {
-        self.launched.retain(|id, _| cluster.tasks.contains_key(id));
+        let ended = self.launched.keys().filter(|id| !cluster.tasks.contains_key(*id));
+        self.reusable.extend(ended.cloned());
         self.served.retain(|id| cluster.tasks.contains_key(id));
         self.replaced.clear();
     }
@@ -259,6 +266,11 @@ impl Checker {
             }
 
             for info in operation.launch.iter().flat_map(|launch| &launch.task_infos) {
+                let id = &info.task_id.value;
+                self.unchecked.remove(id);
+                if info.health_check.is_none() && info.check.is_none() {
+                    self.unchecked.insert(id.clone());
+                }
                 self.launch(Task::new(info, 0), cluster);
             }
         }
@@ -281,8 +293,9 @@ impl Checker {
             );
         }
 
+        let is_reusable = self.reusable.remove(&task.id);
         let earlier = self.launched.insert(task.id.clone(), task);
-        assert!(earlier.is_none(), "launch-once: {earlier:?}");
+        assert!(earlier.is_none() || is_reusable, "launch-once: {earlier:?}");
     }
 }
 
