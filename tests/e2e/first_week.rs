@@ -49,6 +49,16 @@ fn commands_work_in_order_and_keep_the_first_note() -> Result<()> {
     Ok(())
 }
 
+#[test]
+fn commands_without_optional_flags_lose_no_data() -> Result<()> {
+    let mut team = Team::new()?;
+    for path in ["first-week/cluster.md", "../tests/e2e/first_week/no_flags.md"] {
+        let differences = team.follow(&Page::read(path)?).with_context(|| team.diagnosis())?;
+        ensure!(differences.is_empty(), "the output differs:\n{}", differences.join("\n"));
+    }
+    Ok(())
+}
+
 /// With `MEZZO_RECORD=1`, the test replaces the recording that the README shows.
 #[test]
 fn recorded_session_deploys_and_rolls_back() -> Result<()> {
