@@ -1,5 +1,7 @@
 //! `journal-is-true`: in a cluster at rest, the journal's open problems are the real problems.
 
+use std::collections::BTreeMap;
+
 use mezzo_apps_core::Scheduler;
 use mezzo_apps_model::PathId;
 use mezzo_apps_model::api::{DeploymentState, Progress, RunState};
@@ -13,25 +15,31 @@ use crate::world::{MS, World};
 /// Time that exceeds the longest grace and the longest recovery of an outage.
 const TIMEOUT_NS: u64 = 320_000 * MS;
 
-/// Runs until the journal agrees with the apps.
+/// Runs until the journal agrees with the apps. An app may still start or fail meanwhile, so the
+/// time of each subject counts from its first mismatch.
 pub(super) fn check(world: &mut World) {
-    let deadline_ns = world.now_ns + TIMEOUT_NS;
+    let mut deadlines_ns = BTreeMap::new();
     while world.monitor.failure().is_none()
         && let Some(core) = world.app_scheduler()
-        && let Some(detail) = find_mismatch(core, now(world.now_ns))
+        && let found = mismatches(core, now(world.now_ns))
+        && !found.is_empty()
     {
-        if world.now_ns >= deadline_ns {
-            world.monitor.fail("journal-is-true", detail);
+        for (subject, detail) in found {
+            if world.now_ns >= *deadlines_ns.entry(subject).or_insert(world.now_ns + TIMEOUT_NS) {
+                world.monitor.fail("journal-is-true", detail);
+            }
         }
         wait(world, CHECK_INTERVAL_NS);
     }
 }
 
-fn find_mismatch(core: &Scheduler, now: Now) -> Option<String> {
+/// Describes the mismatches by the names of their subjects.
+fn mismatches(core: &Scheduler, now: Now) -> BTreeMap<String, String> {
     let open = Vec::from_iter(core.journal().open_problems());
-    if let Some(entry) = open.iter().find(|entry| !is_real(entry, core, now)) {
-        return Some(format!("a problem has not ended: {entry:?}"));
-    }
+    let outdated = open
+        .iter()
+        .filter(|entry| !is_real(entry, core, now))
+        .map(|entry| (entry.subject.name.clone(), format!("a problem has not ended: {entry:?}")));
 
     let is_reported = |id: &PathId| open.iter().any(|entry| entry.subject.name == id.as_str());
     let is_waiting = |id: &PathId| {
@@ -39,13 +47,13 @@ fn find_mismatch(core: &Scheduler, now: Now) -> Option<String> {
             || state_of(id, core, now) == DeploymentState::Paused
             || awaits_first_start(id, core, now)
     };
-    let mut down = core.catalog().apps(&PathId::root()).filter(|app| core.is_down(now, app));
-    let app = down.find(|app| !is_reported(&app.id) && !is_waiting(&app.id))?;
-    Some(format!(
-        "{} is down without a problem: {:?}",
-        app.id,
-        core.explain(now, &app.id, |_| true)
-    ))
+    let down = core.catalog().apps(&PathId::root()).filter(|app| core.is_down(now, app));
+    let unreported = down.filter(|app| !is_reported(&app.id) && !is_waiting(&app.id)).map(|app| {
+        let explanation = core.explain(now, &app.id, |_| true);
+        (app.id.to_string(), format!("{} is down without a problem: {explanation:?}", app.id))
+    });
+
+    outdated.chain(unreported).collect()
 }
 
 /// Returns whether a new app waits for its dependency, which outlasts a cancelled deployment.
