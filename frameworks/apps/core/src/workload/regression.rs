@@ -21,10 +21,10 @@ const NEARLY_ALL: f64 = 0.8;
 const VISITS_MIN: u64 = 3;
 /// Number of recent visits that suffice, so that a busy release is judged by its last second.
 const VISITS_KEPT: u64 = 50;
-pub(super) const VISIT_AGE_MAX: Duration = Duration::from_secs(10);
+const VISIT_AGE_MAX: Duration = Duration::from_secs(10);
 /// Number of visits for which older visits count too, so that light traffic also shows a fault.
 const RARE_VISITS: u64 = 2 * VISITS_MIN;
-const RARE_VISIT_AGE_MAX: Duration = Duration::from_secs(60);
+pub(super) const RARE_VISIT_AGE_MAX: Duration = Duration::from_secs(60);
 const GETS_KEPT: usize = 5;
 
 /// The latest responses of one release. They age only while further responses arrive.

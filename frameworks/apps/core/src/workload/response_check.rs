@@ -8,8 +8,8 @@
 //! visitors, the update waits up to 10 s for the new release's first visitor, and up to a minute
 //! while all its visitors get errors. If both releases fail, the new release stays.
 //!
-//! An instance may restart during the update. For 30 s after it has become healthy, the errors of a
-//! warm-up neither excuse the new release nor fail it.
+//! An instance of either release may have just restarted. For 30 s from the first such error, the
+//! errors of its warm-up neither excuse the new release nor fail it.
 //!
 //! An app that stops first is compared with the stored last responses of its old release, even if
 //! those failed, because a repair must not wait. During a pause, the new instances get no requests
@@ -26,7 +26,7 @@ use mezzo_apps_model::{App, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::instances::Instances;
-use super::regression::{Baseline, Recent, Regression, VISIT_AGE_MAX};
+use super::regression::{Baseline, RARE_VISIT_AGE_MAX, Recent, Regression};
 use super::releases::Releases;
 use super::target::Mark;
 use crate::context::Context;
@@ -73,9 +73,18 @@ struct Comparison {
     is_serving: bool,
     /// The monotonic time at which `is_serving` has changed.
     changed_ns: u64,
-    /// The time by which the errors of a warm-up of the old release must have left the baseline. It
-    /// outlasts the instance and its errors.
-    old_warm_up_end: Option<Timestamp>,
+    old_warm_up: WarmUp,
+    new_warm_up: WarmUp,
+    /// The time until which the baseline may contain the errors of a warm-up.
+    baseline_doubt_end: Option<Timestamp>,
+}
+
+/// The time in which the instances of one release may still warm up.
+#[derive(Default)]
+struct WarmUp {
+    /// The tasks that have had their time, by instance and incarnation.
+    tasks: BTreeSet<(InstanceId, u64)>,
+    end: Option<Timestamp>,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -189,8 +198,9 @@ impl ResponseCheck {
         }
 
         if is_warm_up(sample.old.error_status) {
-            let end = warm_up_end(instances, Mark::Stale).map(|end| end.plus(VISIT_AGE_MAX));
-            comparison.old_warm_up_end = comparison.old_warm_up_end.max(end);
+            let end = comparison.old_warm_up.note_error(instances, Mark::Stale, cx);
+            comparison.baseline_doubt_end =
+                end.filter(|end| cx.time() < *end).map(|_| cx.time().plus(RARE_VISIT_AGE_MAX));
         }
 
         let outline = self.baseline.outline();
@@ -308,8 +318,8 @@ impl Comparison {
 
         set_timer(instances, AppTimer::Verdict, Some(SILENCE_MAX), cx);
         let Some(regression) = Regression::find(&recent, baseline) else {
-            let may_lose_excuse =
-                Regression::is_possible(&recent) && self.awaits_warm_up(self.old_warm_up_end, cx);
+            let may_lose_excuse = Regression::is_possible(&recent)
+                && self.awaits_warm_up(self.baseline_doubt_end, cx);
             let is_open = may_lose_excuse
                 || cx.now.since(self.changed_ns) < baseline.wait_for_visitors(&recent);
             if is_open && matches!(self.verdict, Verdict::Good) {
@@ -330,8 +340,9 @@ impl Comparison {
         self.verdict = Verdict::Bad { since_ns, is_warming_up, regression };
 
         let patience = if is_warming_up { WARM_UP_PATIENCE } else { PATIENCE };
-        let has_lasted = cx.now.since(since_ns) >= patience
-            && !(is_warming_up && self.awaits_warm_up(warm_up_end(instances, Mark::Current), cx));
+        let end = is_warming_up.then(|| self.new_warm_up.note_error(instances, Mark::Current, cx));
+        let has_lasted =
+            cx.now.since(since_ns) >= patience && !self.awaits_warm_up(end.flatten(), cx);
         (still_fails && has_lasted).then_some(regression)
     }
 
@@ -340,14 +351,19 @@ impl Comparison {
     }
 }
 
-/// Returns the time by which all routed instances of the `Current` or the `Stale` release must have
-/// warmed up.
-fn warm_up_end(instances: &Instances, mark: Mark) -> Option<Timestamp> {
-    let last_opening = routed(instances, mark)
-        .filter(|instance| instances.target().is_current(instance) == (mark == Mark::Current))
-        .filter_map(|instance| instance.task.health.first_success.or(instance.task.started_at))
-        .max()?;
-    Some(last_opening.plus(WARM_UP_PATIENCE))
+impl WarmUp {
+    /// Notes that the `Current` or the `Stale` release answers as in a warm-up. Returns the time by
+    /// which all its routed instances must have warmed up.
+    fn note_error(&mut self, instances: &Instances, mark: Mark, cx: &Context) -> Option<Timestamp> {
+        let own = routed(instances, mark)
+            .filter(|instance| instances.target().is_current(instance) == (mark == Mark::Current));
+        for instance in own {
+            if self.tasks.insert((instance.id.clone(), instance.task.incarnation)) {
+                self.end = Some(cx.time().plus(WARM_UP_PATIENCE));
+            }
+        }
+        self.end
+    }
 }
 
 /// Returns whether servers answer with `status` while they warm up.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mezzo_apps_core::{Change, Command, Plan, Source};
+use mezzo_apps_model::Timestamp;
 use mezzo_apps_model::api::DeploymentState::{
     self, AwaitingPromotion, Failed, Paused, Running, Succeeded,
 };
@@ -246,25 +247,36 @@ fn broken_path_does_not_cut_a_warm_up_short() {
     }
 }
 
+/// A server may open its port long after its start, and its visitors may stay away afterwards.
 #[test]
-fn warm_up_of_an_old_instance_that_opens_its_port_late_excuses_no_release() {
-    for (visitors, seconds) in [(CROWD, 20), (CROWD, 29), (&[], 29), (&[(1, 1)], 29)] {
-        let slow_warm_up = Duration::from_secs(seconds);
-        let mut router = Router { slow_warm_up, ..Router::with(visitors) };
-        let mut world = serving(1, &json!({"cmd": "slow"}), &router);
+fn warm_up_of_an_old_instance_excuses_no_release() {
+    let cases = [(CROWD, 20, CROWD), (CROWD, 29, CROWD), (&[], 29, &[]), (&[(0, 1)], 20, &[])];
+    for (visitors, seconds, later_visitors) in cases {
+        let mut router = Router::with(visitors);
+        let mut world = serving(1, &json!({}), &router);
         world.run(90.0);
 
-        world.kill(&world.ids(WEB)[0], false).unwrap();
-        world.run(10.0);
-        while world.scheduler.backends(&id(WEB)).next().is_none() {
-            world.run(0.5);
-        }
+        let now = Timestamp::from(world.now());
+        router.old_warm_up_end = Some(now.plus(Duration::from_secs(seconds)));
         let plan = update(&mut world, json!({"cmd": "500"}));
-        router.run(&mut world, 120.0);
+        router.run(&mut world, seconds as f64);
+        router.visitors = later_visitors.to_vec();
+        router.run(&mut world, 100.0);
 
         let outcome = (world.state(&plan), world.commands(WEB));
-        assert_eq!(outcome, (Failed, vec!["slow".to_owned()]), "{seconds} s, {visitors:?}");
+        assert_eq!(outcome, (Failed, vec!["v1".to_owned()]), "{seconds} s, {visitors:?}");
     }
+}
+
+#[test]
+fn lasting_unavailability_of_both_releases_rolls_nothing_back() {
+    let mut router = Router::with(CROWD);
+    let mut world = serving(1, &json!({}), &router);
+    router.old_warm_up_end = Some(Timestamp::from(world.now()).plus(Duration::from_hours(1)));
+
+    let plan = update(&mut world, json!({"cmd": "503"}));
+    router.run(&mut world, 45.0);
+    assert_eq!(world.state(&plan), Succeeded);
 }
 
 #[test]

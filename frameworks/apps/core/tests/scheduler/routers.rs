@@ -6,14 +6,12 @@
 //! | `mostly` | 500, except for every twentieth request |
 //! | `rarely` | 500 for every tenth request |
 //! | `warm` | 503 for its first 20 s, and then as `bug` |
-//! | `slow` | 503 for [`Router::slow_warm_up`] after it has become healthy |
+//! | `v1` | 503 until [`Router::old_warm_up_end`] |
 //! | `late` | 500 after its first 20 s |
 //! | `index` | 500, except on the route's own path |
 //! | `front` | 500 on the route's own path |
 //! | `bug` | 500 on [`BUGGY_PATH`] |
 //! | any other | 200 |
-
-use std::time::Duration;
 
 use mezzo_apps_core::{Input, Instance};
 use mezzo_apps_model::routing::{Counts, Responses, Sample};
@@ -35,7 +33,7 @@ pub struct Router {
     pub lacks_index: bool,
     pub is_database_down: bool,
     pub is_silent: bool,
-    pub slow_warm_up: Duration,
+    pub old_warm_up_end: Option<Timestamp>,
     /// The pause between two visitors, who then come one by one.
     pub pause_seconds: Option<u64>,
     /// The releases that had backends at the last tick.
@@ -116,7 +114,6 @@ impl Router {
     fn status(&mut self, backend: &Instance, path: u8, time: Timestamp) -> u16 {
         self.request_count += 1;
         let is_young = time.since(backend.task.staged_at).as_secs() < 20;
-        let healthy_for = time.since(backend.task.health.first_success.unwrap_or(time));
         let is_index = path == Responses::ROUTE_PATH;
 
         match backend.app.cmd.as_deref().unwrap() {
@@ -126,7 +123,7 @@ impl Router {
             "mostly" if !self.request_count.is_multiple_of(20) => 500,
             "rarely" if self.request_count.is_multiple_of(10) => 500,
             "warm" if is_young => 503,
-            "slow" if healthy_for < self.slow_warm_up => 503,
+            "v1" if Some(time) < self.old_warm_up_end => 503,
             "late" if !is_young => 500,
             "index" if !is_index => 500,
             "front" if is_index => 500,
