@@ -268,7 +268,9 @@ impl Checker {
             for info in operation.launch.iter().flat_map(|launch| &launch.task_infos) {
                 let id = &info.task_id.value;
                 self.unchecked.remove(id);
-                if info.health_check.is_none() && info.check.is_none() {
+                let readiness =
+                    info.lifecycle.as_ref().and_then(|own| own.readiness_check.as_ref());
+                if info.health_check.is_none() && info.check.is_none() && readiness.is_none() {
                     self.unchecked.insert(id.clone());
                 }
                 self.launch(Task::new(info, 0), cluster);

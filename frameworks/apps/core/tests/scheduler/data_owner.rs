@@ -241,6 +241,7 @@ pub fn keep(world: &mut World, volume: &ProjectVolume) -> bool {
     let is_kept =
         world.keep(vec![volume.id.clone()]).is_ok() && is_current(world, volume.id.as_str());
     if is_kept {
+        world.disks.accept(volume.id.as_str());
         for other in volumes(world).iter().filter(|other| other.key == volume.key) {
             world.ledger().retire(other.id.as_str());
         }

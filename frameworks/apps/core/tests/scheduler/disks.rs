@@ -109,14 +109,17 @@ impl Disks {
         Some(former)
     }
 
-    /// Notes that a user wants to use a volume, whatever it contains. Half a copy then is a state
-    /// that a backup may save.
-    pub fn choose(&mut self, volume: &str) {
+    /// Notes that a user's choice was carried out. Half a copy then is a state that a backup may
+    /// save.
+    pub fn accept(&mut self, volume: &str) {
         if self.content(volume) == Content::Torn {
             self.last_write += 1;
             self.contents.insert(volume.to_owned(), Content::After(self.last_write));
         }
+    }
 
+    /// Notes that a user wants to use a volume, whatever it contains.
+    pub fn choose(&mut self, volume: &str) {
         self.copies.remove(volume);
         self.superseded.remove(volume);
     }
