@@ -56,6 +56,8 @@ pub struct Checker {
     pub stopped: BTreeMap<String, usize>,
     /// The node of each volume on which a server was launched. Newer volumes have higher ids.
     volumes: BTreeMap<String, String>,
+    /// The task id of each node's latest server.
+    latest_servers: BTreeMap<String, String>,
     /// The volume with which each node was last ready.
     caught_up: BTreeMap<String, String>,
     /// The hooks that have succeeded for each node. A stop uses up the gate.
@@ -97,7 +99,14 @@ impl Checker {
             self.ready.insert(id.clone());
             self.stopped.remove(node);
             self.working_versions.insert(task.env["VERSION"].parse().unwrap());
-            self.caught_up.insert(node.clone(), task.env["NODE_ID"].clone());
+            // The server that a forced replacement has abandoned may report once more.
+            if self.latest_servers.get(node) == Some(id) {
+                self.caught_up.insert(node.clone(), task.env["NODE_ID"].clone());
+            }
+        }
+        // A server that has exited by itself needs no gate, even while its cleanup lasts.
+        if status.state() == TaskState::TaskKilling {
+            self.ready.remove(id);
         }
         if status.state() == TaskState::TaskFinished {
             self.history.push(format!("{} {node}", task.command));
@@ -226,6 +235,7 @@ impl Checker {
             );
 
             self.history.push(format!("{mode} {node}"));
+            self.latest_servers.insert(node.clone(), id.to_owned());
             self.volumes.insert(volume.clone(), node.clone());
             self.client_ports.extend(task.env.get("NODE_PORT_CLIENT").cloned());
         }

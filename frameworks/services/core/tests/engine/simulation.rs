@@ -25,7 +25,7 @@ const FIRST_BACKUP_SEED: u64 = 950;
 const FIRST_PORT_SEED: u64 = 975;
 
 /// Seeds that have found bugs.
-const REGRESSIONS: [u64; 6] = [68, 236, 396, 713, 880, 931];
+const REGRESSIONS: [u64; 8] = [68, 100, 236, 396, 713, 880, 931, 966];
 
 #[test]
 fn invariants_hold_and_service_converges() {

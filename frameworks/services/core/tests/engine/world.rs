@@ -335,7 +335,7 @@ impl World {
                     }
                 }
                 Effect::Call(call) => {
-                    if call.kill.is_some()
+                    if (call.kill.is_some() || call.accept.is_some())
                         && let Some(status) = self.scheduler.status_of(self.now, "db")
                     {
                         self.checker.observe(&status);
