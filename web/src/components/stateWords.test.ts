@@ -8,8 +8,8 @@ import { TONES as SERVICE_TONES } from "../services/model";
 import { STATE_WORDS } from "./stateWords";
 
 test("the glossary defines each state that the page shows", () => {
-  const manual = readFileSync(new URL("../../../docs/concepts.md", import.meta.url), "utf8");
-  const glossary = manual.slice(manual.indexOf("## States"), manual.indexOf("## Further terms"));
+  const path = new URL("../../../docs/reference/states.md", import.meta.url);
+  const glossary = readFileSync(path, "utf8");
 
   const tables = [AGENT_STATES, APP_TONES, FRAMEWORK_TONES, SERVICE_TONES];
   const ofServers = tables.flatMap((table) => Object.keys(table)).map(formatConstant);

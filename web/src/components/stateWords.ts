@@ -1,4 +1,4 @@
-/** The states that the page derives itself. `docs/concepts.md` defines each of them. */
+/** The states that the page derives itself. `docs/reference/states.md` defines each of them. */
 export const STATE_WORDS = [
   "Active",
   "Canary",

@@ -13,7 +13,7 @@ const BUDGETS: &[(&str, usize)] = &[
     ("CHANGELOG.md", 2200),
     ("CONTRIBUTING.md", 2600),
     ("README.md", 1150),
-    ("docs/concepts.md", 1450),
+    ("docs/concepts.md", 1000),
     ("crates/replicated-log/README.md", 1600),
     ("docs/apps/apps.md", 1200),
     ("docs/apps/backups.md", 1600),
