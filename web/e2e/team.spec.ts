@@ -37,7 +37,7 @@ test("a developer sees her own routes, backups and logins", async ({ page, user 
     await user.follow("All backups");
     await expect(user.rows("Apps and projects")).toHaveText(/of \/shop\/webNo schedule.*Never/);
     await expect(user.main).toContainText(/no schedule; .*has no image/);
-    await expect(user.rows("Storage")).toHaveText("shopNone");
+    await expect(user.rows("Storage")).toHaveText("shopMissing");
     await expect(user.main).toContainText("No service has backups");
     await expect(user.main).toContainText("Only users who may view the apps of all roles");
     await expect(user.main.getByRole("alert")).toHaveCount(0);
