@@ -458,12 +458,16 @@ impl Workload {
     /// `has_starting_peer` is true while another app of the deployment may cause errors.
     pub fn record_responses(&mut self, sample: Sample, has_starting_peer: bool, cx: &mut Context) {
         // Old instances that stay would fail without that peer too, which excuses the new release.
-        let is_disturbed =
-            has_starting_peer && min_healthy_in_update(self.app(), self.app().instances) == 0;
-        if let Some(check) = &mut self.record.response_check
-            && check.record(sample, is_disturbed, &mut self.instances, cx)
-        {
+        let is_disturbed = has_starting_peer && self.capacity().stops_first();
+        let Some(check) = &mut self.record.response_check else { return };
+        let was_waiting = check.awaits_baseline();
+        if check.record(sample, is_disturbed, &mut self.instances, cx) {
             self.save(cx);
+        }
+
+        // The wait for the old release takes no time from the new release.
+        if was_waiting {
+            self.restart_deadline(cx);
         }
     }
 

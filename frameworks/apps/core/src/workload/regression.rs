@@ -112,6 +112,15 @@ impl Baseline {
         }
     }
 
+    /// Returns whether the old release answers as in a warm-up, or has had no visitor since errors.
+    pub fn may_recover(&self) -> bool {
+        if self.has_worked() {
+            self.responses.visits.is_empty() && self.earlier.mostly_fail()
+        } else {
+            is_warm_up(self.responses.error_status)
+        }
+    }
+
     /// Returns how long the new release must wait for further visitors, if those of the old release
     /// are served, and its own are not known to be.
     pub fn wait_for_visitors(&self, new: &Responses) -> Duration {
@@ -188,6 +197,11 @@ impl fmt::Display for Regression {
             new.errors, new.requests, old.errors, old.requests
         )
     }
+}
+
+/// Returns whether servers answer with `status` while they warm up.
+pub(super) fn is_warm_up(status: u16) -> bool {
+    (502..=504).contains(&status)
 }
 
 fn nearly_all_fail(counts: Counts) -> bool {

@@ -12,8 +12,8 @@
 //! errors of its warm-up neither excuse the new release nor fail it.
 //!
 //! An app that stops first is compared with the stored last responses of its old release, even if
-//! those failed, because a repair must not wait. During a pause, the new instances get no requests
-//! while an old instance is ready.
+//! those failed. It stays for one warm-up at most, because the update may be its repair. During a
+//! pause, the new instances get no requests while an old instance is ready.
 //!
 //! Nothing is judged without a ready old instance or without a router, in a rollback, or for a
 //! request to `/v2`. If the routers fall silent, their last report decides.
@@ -23,11 +23,13 @@ use std::time::Duration;
 
 use mezzo_apps_model::routing::{Counts, Responses, Sample};
 use mezzo_apps_model::{App, Timestamp};
+use mezzo_types::TaskId;
 use serde::{Deserialize, Serialize};
 
 use super::instances::Instances;
-use super::regression::{Baseline, RARE_VISIT_AGE_MAX, Recent, Regression};
+use super::regression::{Baseline, RARE_VISIT_AGE_MAX, Recent, Regression, is_warm_up};
 use super::releases::Releases;
+use super::rollout::Capacity;
 use super::target::Mark;
 use crate::context::Context;
 use crate::instance::Phase;
@@ -40,7 +42,7 @@ const PATIENCE: Duration = Duration::from_secs(10);
 const WARM_UP_PATIENCE: Duration = Duration::from_secs(30);
 /// Maximum time for which starting instances delay a verdict. An app may restart without end.
 const DISTURBANCE_MAX: Duration = Duration::from_mins(5);
-/// Maximum time for which the old instances stay to answer their first `GET`. It exceeds the time
+/// Maximum time for which the old instances stay to answer their next `GET`. It exceeds the time
 /// that a router waits for a response.
 const BASELINE_WAIT_MAX: Duration = Duration::from_secs(7);
 /// Time without news of the new release after which the verdict is final. It exceeds the time that
@@ -77,13 +79,15 @@ struct Comparison {
     new_warm_up: WarmUp,
     /// The time until which the baseline may contain the errors of a warm-up.
     baseline_doubt_end: Option<Timestamp>,
+    /// The monotonic time since which the update has waited for the old release to recover.
+    recovery_since_ns: Option<u64>,
 }
 
 /// The time in which the instances of one release may still warm up.
 #[derive(Default)]
 struct WarmUp {
-    /// The tasks that have had their time, by instance and incarnation.
-    tasks: BTreeSet<(InstanceId, u64)>,
+    /// The tasks that have had their time.
+    tasks: BTreeSet<TaskId>,
     end: Option<Timestamp>,
 }
 
@@ -151,11 +155,13 @@ impl ResponseCheck {
 
     fn start_comparing(&mut self, releases: &Releases, instances: &Instances, cx: &mut Context) {
         let is_stable = |instance: &Instance| releases.has_proven(&instance.app);
-        if !self.baseline.is_known() && !routed(instances, Mark::Stale).any(is_stable) {
+        let has_stable = routed(instances, Mark::Stale).any(is_stable);
+        if !self.baseline.is_known() && !has_stable {
             return;
         }
 
-        let awaits_baseline = !self.baseline.is_known();
+        let awaits_baseline =
+            !self.baseline.is_known() || (has_stable && self.baseline.may_recover());
         self.comparison = Some(Comparison { awaits_baseline, ..Comparison::default() });
         set_timer(instances, AppTimer::Baseline, awaits_baseline.then_some(BASELINE_WAIT_MAX), cx);
 
@@ -206,8 +212,7 @@ impl ResponseCheck {
         let outline = self.baseline.outline();
         let is_excused = is_disturbed && sample.old.error_status != 0 && self.baseline.has_worked();
         if !sample.old.is_empty() && !is_excused {
-            self.baseline.responses = comparison.old.add(cx.now, sample.old);
-            comparison.awaits_baseline &= !self.baseline.is_known();
+            comparison.follow_old_release(sample.old, &mut self.baseline, instances, cx);
         }
 
         if is_disturbed
@@ -270,7 +275,7 @@ impl ResponseCheck {
         self.is_comparing() && !self.waiting.is_empty()
     }
 
-    /// Returns whether the old instances must stay until they have answered a `GET`.
+    /// Returns whether the old instances must stay until they have answered a `GET`, or recovered.
     pub fn awaits_baseline(&self) -> bool {
         self.comparison.as_ref().is_some_and(|own| own.awaits_baseline && !own.lacks_routers)
     }
@@ -279,11 +284,19 @@ impl ResponseCheck {
         self.failure.as_deref()
     }
 
-    /// Describes a regression that has not lasted long enough to fail the release.
+    /// Describes the wait for the old release, or a regression that has not lasted long enough to
+    /// fail the new release.
     pub fn warning(&self) -> Option<String> {
-        let Verdict::Bad { regression, .. } = self.comparison.as_ref()?.verdict else {
-            return None;
-        };
+        let comparison = self.comparison.as_ref()?;
+        if self.awaits_baseline() && comparison.recovery_since_ns.is_some() {
+            let seconds = WARM_UP_PATIENCE.as_secs();
+            return Some(format!(
+                "the old release has just answered with errors; the update waits up to {seconds} s \
+                 to see whether it recovers"
+            ));
+        }
+
+        let Verdict::Bad { regression, .. } = comparison.verdict else { return None };
         Some(format!("{regression}; the update fails if that lasts"))
     }
 }
@@ -302,6 +315,30 @@ impl Comparison {
         }
     }
 
+    /// Takes responses of the old release. If the update is going to leave no old instance, the
+    /// errors of a warm-up stand only until the next report.
+    fn follow_old_release(
+        &mut self,
+        report: Responses,
+        baseline: &mut Baseline,
+        instances: &Instances,
+        cx: &mut Context,
+    ) {
+        baseline.responses = self.old.add(cx.now, report);
+
+        let awaits_recovery = self.awaits_baseline
+            && baseline.may_recover()
+            && Capacity::new(instances).stops_first()
+            && cx.now.since(*self.recovery_since_ns.get_or_insert(cx.now.mono_ns))
+                < WARM_UP_PATIENCE;
+        if awaits_recovery {
+            self.old = Recent::default();
+            set_timer(instances, AppTimer::Baseline, Some(BASELINE_WAIT_MAX), cx);
+        } else if baseline.is_known() {
+            self.awaits_baseline = false;
+        }
+    }
+
     /// Takes responses of the new release. Returns a regression that has lasted too long.
     fn judge(
         &mut self,
@@ -312,11 +349,14 @@ impl Comparison {
     ) -> Option<Regression> {
         let still_fails = report.error_status != 0;
         let recent = self.new.add(cx.now, report);
-        if recent.gets.is_empty() || self.awaits_baseline {
+        if recent.gets.is_empty() {
+            return None;
+        }
+        set_timer(instances, AppTimer::Verdict, Some(SILENCE_MAX), cx);
+        if self.awaits_baseline {
             return None;
         }
 
-        set_timer(instances, AppTimer::Verdict, Some(SILENCE_MAX), cx);
         let Some(regression) = Regression::find(&recent, baseline) else {
             let may_lose_excuse = Regression::is_possible(&recent)
                 && self.awaits_warm_up(self.baseline_doubt_end, cx);
@@ -358,17 +398,12 @@ impl WarmUp {
         let own = routed(instances, mark)
             .filter(|instance| instances.target().is_current(instance) == (mark == Mark::Current));
         for instance in own {
-            if self.tasks.insert((instance.id.clone(), instance.task.incarnation)) {
+            if self.tasks.insert(instance.task_id()) {
                 self.end = Some(cx.time().plus(WARM_UP_PATIENCE));
             }
         }
         self.end
     }
-}
-
-/// Returns whether servers answer with `status` while they warm up.
-fn is_warm_up(status: u16) -> bool {
-    (502..=504).contains(&status)
 }
 
 fn is_checked(app: &App) -> bool {

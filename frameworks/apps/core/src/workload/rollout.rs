@@ -76,6 +76,11 @@ impl Capacity {
         Capacity { desired, canaries, min_healthy, min_in_update, max_tasks }
     }
 
+    /// Returns whether an update may stop all old instances before a new instance works.
+    pub fn stops_first(self) -> bool {
+        self.min_in_update == 0
+    }
+
     /// Returns the number of slots to add.
     pub fn missing_slots(self, slots: &Slots) -> u32 {
         self.desired.saturating_sub(slots.count(Mark::Member))

@@ -8,6 +8,7 @@ use mezzo_apps_model::Timestamp;
 use mezzo_apps_model::api::DeploymentState::{
     self, AwaitingPromotion, Failed, Paused, Running, Succeeded,
 };
+use mezzo_apps_model::routing::Counts;
 use serde_json::{Value, json};
 
 use crate::cluster::ClusterExt;
@@ -251,21 +252,89 @@ fn broken_path_does_not_cut_a_warm_up_short() {
 #[test]
 fn warm_up_of_an_old_instance_excuses_no_release() {
     let cases = [(CROWD, 20, CROWD), (CROWD, 29, CROWD), (&[], 29, &[]), (&[(0, 1)], 20, &[])];
-    for (visitors, seconds, later_visitors) in cases {
-        let mut router = Router::with(visitors);
-        let mut world = serving(1, &json!({}), &router);
-        world.run(90.0);
+    for fields in [json!({}), stop_first()] {
+        for (visitors, seconds, later_visitors) in cases {
+            let mut router = Router::with(visitors);
+            let mut world = serving(1, &fields, &router);
+            world.run(90.0);
 
-        let now = Timestamp::from(world.now());
-        router.old_warm_up_end = Some(now.plus(Duration::from_secs(seconds)));
-        let plan = update(&mut world, json!({"cmd": "500"}));
-        router.run(&mut world, seconds as f64);
-        router.visitors = later_visitors.to_vec();
-        router.run(&mut world, 100.0);
+            let now = Timestamp::from(world.now());
+            router.old_warm_up_end = Some(now.plus(Duration::from_secs(seconds)));
+            let plan = update(&mut world, json!({"cmd": "500"}));
+            router.run(&mut world, seconds as f64);
+            router.visitors = later_visitors.to_vec();
+            router.run(&mut world, 100.0);
 
-        let outcome = (world.state(&plan), world.commands(WEB));
-        assert_eq!(outcome, (Failed, vec!["v1".to_owned()]), "{seconds} s, {visitors:?}");
+            let outcome = (world.state(&plan), world.commands(WEB));
+            let case = format!("{seconds} s, {visitors:?}, {fields}");
+            assert_eq!(outcome, (Failed, vec!["v1".to_owned()]), "{case}");
+        }
     }
+}
+
+#[test]
+fn wait_for_the_old_release_approves_no_canary_and_outlasts_its_leader() {
+    for has_failover in [false, true] {
+        let mut fields = stop_first();
+        fields["mezzo"] = json!({"canary": 1});
+        let mut router = Router::with(CROWD);
+        let mut world = serving(1, &fields, &router);
+        router.old_warm_up_end = Some(Timestamp::from(world.now()).plus(Duration::from_secs(25)));
+        let before = world.ids(WEB);
+
+        let plan = update(&mut world, json!({"cmd": "500"}));
+        router.run(&mut world, 3.0);
+        if has_failover {
+            world.fail_over();
+        }
+        router.run(&mut world, 21.0);
+        assert_eq!(world.state(&plan), Running);
+        router.run(&mut world, 60.0);
+        assert_eq!((world.state(&plan), world.ids(WEB)), (Failed, before), "{has_failover}");
+    }
+}
+
+#[test]
+fn app_that_stops_first_waits_for_a_rare_visitor_after_a_warm_up() {
+    let mut router = Router { pause_seconds: Some(5), ..Router::with(&CROWD[1..]) };
+    let mut world = serving(1, &stop_first(), &router);
+    world.traffic = Some(Counts::of(503, 3));
+    router.old_warm_up_end = Some(Timestamp::from(world.now()).plus(Duration::from_secs(2)));
+
+    let plan = update(&mut world, json!({"cmd": "index"}));
+    router.run(&mut world, 90.0);
+    assert_eq!((world.state(&plan), world.commands(WEB)), (Failed, vec!["v1".to_owned()]));
+}
+
+#[test]
+fn errors_of_an_old_release_that_falls_silent_still_excuse_the_new_release() {
+    let mut router = Router::with(CROWD);
+    let mut world = serving(1, &stop_first(), &router);
+    router.old_warm_up_end = Some(Timestamp::from(world.now()).plus(Duration::from_hours(1)));
+
+    let plan = update(&mut world, json!({"cmd": "503"}));
+    router.run(&mut world, 3.0);
+    world.run(8.0);
+    router.run(&mut world, 90.0);
+    assert_eq!(world.state(&plan), Succeeded);
+}
+
+#[test]
+fn repair_of_an_app_that_stops_first_waits_for_one_warm_up_and_says_so() {
+    let mut fields = stop_first();
+    fields["mezzo"] = json!({"progressDeadline": 20});
+    let mut router = Router::with(CROWD);
+    let mut world = serving(1, &fields, &router);
+    router.old_warm_up_end = Some(Timestamp::from(world.now()).plus(Duration::from_hours(1)));
+
+    let plan = update(&mut world, json!({"cmd": "v2"}));
+    router.run(&mut world, 25.0);
+    assert!(world.explain(WEB).ends_with("to see whether it recovers"), "{}", world.explain(WEB));
+
+    router.run(&mut world, 10.0);
+    assert_eq!(world.commands(WEB), ["v2"]);
+    router.run(&mut world, 15.0);
+    assert_eq!(world.state(&plan), Succeeded);
 }
 
 #[test]
