@@ -105,7 +105,8 @@ impl Checker {
             }
         }
         // A server that has exited by itself needs no gate, even while its cleanup lasts.
-        if status.state() == TaskState::TaskKilling {
+        if status.state() == TaskState::TaskKilling && status.reason() == Reason::ExecutorTerminated
+        {
             self.ready.remove(id);
         }
         if status.state() == TaskState::TaskFinished {
