@@ -100,6 +100,22 @@ test("no button does more than its dialog says", async ({ page, user }) => {
       expect(definition("/shop/blog/posts").instances).toBe(1);
     });
 
+    await test.step("Destroy gets the scheduler's refusal for a stopped app's volume", async () => {
+      mezzo("app", "scale", "/shop/blog/posts", "0", "--wait");
+      const [{ id }] = json("app", "volumes", "ls");
+      await user.openScreen("Volumes");
+      await user.activate(user.button("Destroy", user.rows("Volumes", "data of /shop/blog")));
+      const refusal = user.dialog.getByRole("alert");
+      await expect(refusal).toContainText("data belongs to the project /shop/blog");
+
+      await user.fill({ [`Type “${id}” to confirm`]: id });
+      await user.activate(user.button("Destroy", user.dialog));
+      await expect(user.button("Destroy", user.dialog)).toBeEnabled();
+      await cancel();
+      mezzo("app", "scale", "/shop/blog/posts", "1", "--wait");
+      expect(json("volumes")).toMatchObject([{ name: id }]);
+    });
+
     await test.step("a version that was rolled back is marked, and has no button", async () => {
       apply([app("/solo")], "--wait");
       apply([app("/solo", { minHealthyTime: 100, maxFailures: 1 }, { cmd: "exit 7" })]);

@@ -10,10 +10,12 @@ const SCHEDULERS = [
   { framework: "services", title: "service scheduler", path: "/v1/impact" },
 ];
 
-/** Asks all schedulers, or only the scheduler with the name `framework`. */
+/** Asks all schedulers, or only the one with the name `framework`. Throws a scheduler's refusal. */
 export async function impactOf(action: Action, framework?: string): Promise<Preview> {
   const asked = SCHEDULERS.filter((known) => (framework ?? known.framework) === known.framework);
   const answers = await Promise.all(asked.map((scheduler) => ask(scheduler, action)));
+  const refusal = answers.find((answer) => answer.refusal)?.refusal;
+  if (refusal) throw new Error(refusal);
 
   const stopped = answers.flatMap((answer) => answer.stopped ?? []);
   return {

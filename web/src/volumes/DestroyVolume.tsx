@@ -4,14 +4,28 @@ import { callOperator } from "../api/operator";
 import type { StoredVolume } from "../api/protocol";
 import { ActionButton } from "../components/ActionButton";
 import { shellQuote } from "../format";
-import { hasOwner } from "./names";
+import { impactOf } from "../harms/impact";
+import type { Harm, Preview } from "../harms/model";
+import { isOfScheduler } from "./names";
 
 interface DestroyVolumeProps {
   volume: StoredVolume & { agentId: string; principal?: string };
   onDestroyed?: () => void;
 }
 
-/** Shows nothing for the volume of an app, a project or a service, which may only be stopped. */
+/** The schedulers refuse their own volumes. One that is gone can claim none, which is a harm. */
+async function planRemoval(name: string): Promise<Preview> {
+  const { harms = [] } = await impactOf({ action: "removeVolume", id: name });
+  const unclaimed: Harm = {
+    id: name,
+    kind: "unchecked",
+    name,
+    message: `${name} may belong to an app, project or service`,
+    remedy: "destroy it only if its scheduler is gone for good",
+  };
+  return { harms: [...harms, unclaimed] };
+}
+
 export function DestroyVolume({ volume, onDestroyed }: DestroyVolumeProps) {
   const { agentId, role, name, resource, principal } = volume;
   const denied = usePermission("destroy_volumes", principal);
@@ -25,7 +39,6 @@ export function DestroyVolume({ volume, onDestroyed }: DestroyVolumeProps) {
     onDestroyed?.();
   }
 
-  if (hasOwner(resource)) return null;
   return (
     <ActionButton
       label="Destroy"
@@ -34,6 +47,7 @@ export function DestroyVolume({ volume, onDestroyed }: DestroyVolumeProps) {
       confirmText={name}
       command={`mezzo volumes rm --agent ${shellQuote(agentId)} ${shellQuote(name)} --delete-data`}
       denied={principal === undefined ? undefined : denied}
+      plan={isOfScheduler(resource) ? () => planRemoval(name) : undefined}
       run={destroy}
     >
       <p>All data in the volume is deleted. This cannot be undone.</p>

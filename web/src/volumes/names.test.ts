@@ -1,12 +1,14 @@
 import { expect, test } from "vitest";
-import { hasOwner, nameInRole } from "./names";
+import { isOfScheduler, nameInRole } from "./names";
 
 const UUID = "00000002-f001-4fd2-99e1-882b3f179b24";
 
 test("the reservation's label tells the volumes of apps and services from other volumes", () => {
   const labeled = (key: string) => ({ reservations: [{ labels: { labels: [{ key }] } }] });
-  expect(hasOwner(labeled("mezzo_instance_id"))).toBe(true);
-  expect([labeled("team"), { reservations: [{}] }, {}, undefined].filter(hasOwner)).toEqual([]);
+  expect(isOfScheduler(labeled("mezzo_instance_id"))).toBe(true);
+  expect([labeled("team"), { reservations: [{}] }, {}, undefined].filter(isOfScheduler)).toEqual(
+    [],
+  );
 });
 
 test("a service's volume is named by its path and its role", () => {

@@ -19,8 +19,8 @@ interface Reserved {
   reservations?: { labels?: { labels?: { key: string }[] } }[];
 }
 
-/** Returns whether `resource` is reserved for an app, a project or a service, even if stopped. */
-export function hasOwner(resource: unknown): boolean {
+/** Returns whether one of Mezzo's schedulers has reserved `resource`. It may be gone since. */
+export function isOfScheduler(resource: unknown): boolean {
   const labels = (resource as Reserved | undefined)?.reservations?.at(-1)?.labels?.labels ?? [];
   return labels.some(({ key }) => key === "mezzo_instance_id");
 }
