@@ -59,7 +59,7 @@ pub(crate) use self::drain::warn_about_quota_limits;
 use self::flags::{BackupFlags, Draft, NetworkFlags, ServiceFlags, SpecificFlags, TaskFlags};
 pub(crate) use self::job::{JobArguments, job};
 pub(crate) use self::journal::{EventsArguments, events};
-pub(crate) use self::list::{AppRow, now, readiness};
+pub(crate) use self::list::{now, readiness, state};
 pub(crate) use self::logs::{app_of, log_name};
 pub(crate) use self::names::{names, suggest_name, takes_name};
 pub(crate) use self::notify::{NotifyArguments, notify, targets_added_by};

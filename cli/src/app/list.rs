@@ -2,9 +2,7 @@
 
 use std::time::UNIX_EPOCH;
 
-use mezzo_apps_model::api::{
-    AppStatus, DeploymentState, Instance, InstanceState, PREFIX, Run, RunState, RunWait,
-};
+use mezzo_apps_model::api::{AppStatus, Instance, InstanceState, PREFIX, Run, RunState, RunWait};
 use mezzo_apps_model::{App, PathId, Timestamp};
 use mezzo_health::Silence;
 use serde::Serialize;
@@ -20,13 +18,13 @@ use crate::output::{self, Format, Row};
 const PROGRAM_CHARS_MAX: usize = 40;
 
 #[derive(Serialize)]
-pub(crate) struct AppRow {
+struct AppRow {
     id: PathId,
     ready: usize,
     /// Number of instances on silent agents.
     unknown: usize,
     instances: u32,
-    pub(crate) state: &'static str,
+    state: String,
     /// The image, or else the command.
     program: String,
     version: Timestamp,
@@ -37,47 +35,25 @@ pub(crate) struct AppRow {
 }
 
 impl AppRow {
-    pub(crate) fn new(status: &AppStatus) -> AppRow {
+    fn new(status: &AppStatus) -> AppRow {
         let AppStatus { app, target, ready, unknown, .. } = status;
-        let state = match activity(status) {
-            _ if status.down => "down",
-            Some(activity) => activity,
-            None if status.sleeping => "sleeping",
-            None if *target == 0 && status.completed > 0 => "completed",
-            None if *target == 0 => "stopped",
-            None if *ready < *target as usize => "degraded",
-            None => "running",
-        };
-        let hidden_activity = if status.down { activity(status).map(str::to_owned) } else { None };
-
         let routes = Some(urls(status).join(" ")).filter(|urls| !urls.is_empty());
         AppRow {
             id: app.id.clone(),
             ready: *ready,
             unknown: *unknown,
             instances: *target,
-            state,
+            state: state(status),
             program: program(app),
             version: app.version,
             routes,
-            details: details(status).or(hidden_activity),
+            details: details(status).or_else(|| status.hidden_state.map(word)),
         }
     }
 }
 
-/// Returns the state of an app that is changing or blocked.
-fn activity(status: &AppStatus) -> Option<&'static str> {
-    Some(match status.deployment.as_ref().map(|deployment| deployment.state) {
-        _ if status.held => "held",
-        Some(DeploymentState::AwaitingPromotion) => "canary",
-        Some(DeploymentState::Paused) => "paused",
-        _ if status.gave_up => "failed",
-        _ if status.unknown > 0 => "degraded",
-        _ if status.waiting.is_some() => "waiting",
-        Some(_) => "deploying",
-        None if status.crash_warning.is_some() || status.route_warning.is_some() => "degraded",
-        None => return None,
-    })
+pub(crate) fn state(status: &AppStatus) -> String {
+    status.state.map_or_else(|| "unknown".to_owned(), word)
 }
 
 impl Row for AppRow {
@@ -89,7 +65,7 @@ impl Row for AppRow {
         vec![
             self.id.to_string(),
             format!("{}/{}", self.ready, self.instances),
-            self.state.to_owned(),
+            self.state.clone(),
             output::truncated(&self.program, PROGRAM_CHARS_MAX),
             relative(self.version),
             or_dash(self.routes.clone()),

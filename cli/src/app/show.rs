@@ -12,7 +12,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::client::Client;
-use super::list::{self, AppRow, JobRow, or_dash, readiness, relative, word};
+use super::list::{self, JobRow, or_dash, readiness, relative, word};
 use super::{backup_facts, holds, network, project};
 use crate::output::failure::Failure;
 use crate::output::task_names::short_task_id;
@@ -141,7 +141,7 @@ fn facts(
     let job = JobRow::new(status);
     let state = match job {
         Some(_) => readiness(status),
-        None => format!("{}, {}", AppRow::new(status).state, readiness(status)),
+        None => format!("{}, {}", list::state(status), readiness(status)),
     };
 
     let secrets = app.secret_sources().into_iter().map(|source| app.secret_reference(source));

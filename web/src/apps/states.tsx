@@ -2,12 +2,26 @@ import { SilentFor } from "../agents/Silence";
 import { Badge, type Tone } from "../components/Badge";
 import type { StateWord } from "../components/stateWords";
 import { formatConstant } from "../format";
-import type { AppStatus, Instance, Outcome, Run } from "./model";
+import type { AppState, AppStatus, Instance, Outcome, Run } from "./model";
 
 type State = Instance["state"] | Run["state"] | Outcome;
 
-/** Time after which an app is degraded if the instances that it has added are not ready. */
-const SCALING_MS = 120_000;
+export const APP_TONES: Record<AppState | "unknown", Tone> = {
+  down: "bad",
+  held: "warning",
+  paused: "warning",
+  failed: "bad",
+  degraded: "warning",
+  canary: "busy",
+  waiting: "warning",
+  deploying: "busy",
+  sleeping: "idle",
+  completed: "good",
+  stopped: "idle",
+  starting: "busy",
+  running: "good",
+  unknown: "warning",
+};
 
 export const TONES: Record<State, Tone> = {
   starting: "busy",
@@ -47,42 +61,21 @@ export function StateBadge({
 }
 
 export function AppBadge({ status }: { status: AppStatus }) {
-  if (status.held && !status.down) return <Badge tone="warning">Held</Badge>;
-  const [tone, word] = status.app.mezzo.job ? jobState(status) : appState(status);
+  const state = status.state ?? "unknown";
+  const [tone, word] = status.app.mezzo.job
+    ? jobState(status)
+    : [APP_TONES[state], formatConstant(state)];
   return <Badge tone={tone}>{word}</Badge>;
 }
 
 export function needsAttention(status: AppStatus): boolean {
-  const [tone] = appState(status);
-  const hasWarning = Boolean(status.stayed?.needsAttention || status.imageWarning);
-  return status.held || hasWarning || tone === "bad" || tone === "warning";
+  const { state, held, unknown, waiting, stayed, imageWarning } = status;
+  const isTroubled = state ? ["bad", "warning"].includes(APP_TONES[state]) : unknown || waiting;
+  return Boolean(isTroubled || held || stayed?.needsAttention || imageWarning);
 }
 
-function appState(status: AppStatus): [Tone, StateWord] {
-  const { app, target, ready, unknown, deployment, waiting, gaveUp } = status;
-  if (status.down) return ["bad", "Down"];
-  if (gaveUp) return ["bad", "Failed"];
-  if (deployment?.state === "paused") return ["warning", "Paused"];
-  if (unknown) return ["warning", "Degraded"];
-  if (deployment?.state === "awaitingPromotion") return ["busy", "Canary"];
-  if (waiting) return ["warning", ready > 0 && ready < target ? "Degraded" : "Waiting"];
-  if (deployment) return ["busy", "Deploying"];
-  if (status.crashWarning || status.routeWarning) return ["warning", "Degraded"];
-  if (status.sleeping) return ["idle", "Sleeping"];
-  if (status.completed && target === 0) return ["good", "Completed"];
-  if (app.instances === 0) return ["idle", "Stopped"];
-  if (ready < target && isScalingUp(status)) return ["busy", "Starting"];
-  return ready < target ? ["warning", "Degraded"] : ["good", "Running"];
-}
-
-/** Returns whether only the instances that the autoscaler has just added are missing. */
-function isScalingUp({ autoscale, ready, lastFailure }: AppStatus): boolean {
-  const decision = autoscale?.decisions.at(-1);
-  if (!decision || (lastFailure && lastFailure.time > decision.time)) return false;
-  return ready >= decision.from && Date.now() - Date.parse(decision.time) < SCALING_MS;
-}
-
-function jobState({ app, lastRun, unknown, waiting }: AppStatus): [Tone, StateWord] {
+function jobState({ app, held, lastRun, unknown, waiting }: AppStatus): [Tone, StateWord] {
+  if (held) return ["warning", "Held"];
   if (unknown) return ["warning", "Unknown"];
   if (lastRun?.state === "active") return waiting ? ["warning", "Waiting"] : ["busy", "Active"];
   if (app.mezzo.job?.schedule?.suspended) return ["idle", "Suspended"];

@@ -71,8 +71,12 @@ export type AppRoute = {
   failed: boolean;
 };
 
+export type AppState = "down" | "held" | "paused" | "failed" | "degraded" | "canary" | "waiting" | "deploying" | "sleeping" | "completed" | "stopped" | "starting" | "running";
+
 export type AppStatus = {
   app: App;
+  state: AppState | null;
+  hiddenState: AppState | null;
   target: number;
   completed?: number;
   ready: number;

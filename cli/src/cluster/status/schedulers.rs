@@ -14,7 +14,7 @@ use mezzo_sdk::v1::master::response::GetFrameworks;
 use mezzo_services_core::api::{ServiceState, ServiceStatus};
 use serde::de::DeserializeOwned;
 
-use crate::app::{AppRow, all_volumes, backup_facts, now, readiness};
+use crate::app::{self, all_volumes, backup_facts, now, readiness};
 use crate::arguments::Global;
 use crate::client::scheduler::{Client, RequestError, candidates};
 use crate::cluster::client;
@@ -25,7 +25,8 @@ use crate::output::machines::Machines;
 /// screen.
 const PROBLEMS_MAX: usize = 5;
 /// The states of apps that need attention, the most urgent first.
-const APP_FAULTS: [&str; 6] = ["down", "degraded", "failed", "held", "paused", "waiting"];
+const APP_FAULTS: [&str; 7] =
+    ["down", "degraded", "failed", "held", "paused", "waiting", "unknown"];
 
 /// The answer of a scheduler.
 pub(super) struct Summary<T> {
@@ -72,8 +73,8 @@ fn summarize_apps(check: Check, statuses: &[AppStatus], held: &[Held]) -> Findin
         status.app.mezzo.job.is_none() && (status.down || !status.held || held.is_empty())
     };
     let counted = statuses.iter().filter(is_counted);
-    let mut states = Vec::from_iter(counted.map(|it| (AppRow::new(it).state, &it.app.id)));
-    states.extend(held.iter().map(|held| ("held", &held.id)));
+    let mut states = Vec::from_iter(counted.map(|it| (app::state(it), &it.app.id)));
+    states.extend(held.iter().map(|held| ("held".to_owned(), &held.id)));
     for (state, id) in &states {
         tally.add(state, id.as_str());
     }
@@ -101,7 +102,7 @@ fn summarize_apps(check: Check, statuses: &[AppStatus], held: &[Held]) -> Findin
 }
 
 /// Returns the first app in the most urgent of the states that need attention.
-fn most_urgent<'a>(states: &[(&str, &'a PathId)]) -> Option<&'a PathId> {
+fn most_urgent<'a>(states: &[(String, &'a PathId)]) -> Option<&'a PathId> {
     let in_state = |fault: &&str| states.iter().find(|(state, _)| state == fault);
     APP_FAULTS.iter().find_map(in_state).map(|(_, id)| *id)
 }
@@ -346,7 +347,9 @@ mod tests {
     #[test]
     fn remedy_is_for_the_most_urgent_app() {
         let [a, b, c] = ["/a", "/b", "/c"].map(|id| id.parse::<PathId>().unwrap());
-        assert_eq!(most_urgent(&[("running", &a), ("waiting", &b), ("down", &c)]), Some(&c));
-        assert_eq!(most_urgent(&[("running", &a)]), None);
+        let states = [("running", &a), ("waiting", &b), ("down", &c)];
+        let states = states.map(|(state, id)| (state.to_owned(), id));
+        assert_eq!(most_urgent(&states), Some(&c));
+        assert_eq!(most_urgent(&states[..1]), None);
     }
 }

@@ -610,6 +610,10 @@ pub struct StartTransfer {
 #[serde(rename_all = "camelCase")]
 pub struct AppStatus {
     pub app: App,
+    /// Null for a job, whose runs have the states.
+    pub state: Option<crate::AppState>,
+    /// The change or the obstacle of an app that is down.
+    pub hidden_state: Option<crate::AppState>,
     /// Number of instances that should run.
     pub target: u32,
     /// Number of instances that have exited with 0, and do not start again. `target` omits them.

@@ -15,6 +15,7 @@
 
 pub mod api;
 mod app;
+mod app_state;
 mod autoscale;
 pub mod backup;
 mod backup_policy;
@@ -69,6 +70,7 @@ mod validation;
 mod vip;
 
 pub use app::{App, Labels, VersionInfo, subject_of};
+pub use app_state::AppState;
 pub use autoscale::{Autoscale, AutoscaleTarget, LoadMetric};
 pub use backup_policy::{BackupMode, BackupPolicy};
 pub use carry_over::{COMPOSE_SERVICE_LABEL, SAVE_ANONYMOUS_VOLUMES};

@@ -273,13 +273,14 @@ fn status(state: &State, call: &Call, routes: &RouteView<'_>, id: &PathId) -> Op
     call.caller.values([id]).apply(&mut status);
 
     let deployment = status.deployment.map(|deployment| redacted(call, deployment));
-    Some(AppStatus {
+    let status = AppStatus {
         deployment,
         router_port: routes.http_port(),
         routes: routes.of_app(id),
         route_warning: routes.warning(id),
         ..status
-    })
+    };
+    Some(status.judged(state.now().into()))
 }
 
 pub(super) fn deployment(state: &State, call: &Call) -> Reply {

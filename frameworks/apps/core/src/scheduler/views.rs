@@ -407,8 +407,8 @@ impl Scheduler {
         self.cx.engine.demands.contains(id) && lacks_resources && !is_limited
     }
 
-    /// Returns the state of an app or job, without its routes. Its deployment lists no other apps,
-    /// and its explanation names only apps that `may_view` accepts.
+    /// Returns the status of an app or job, without its routes and thus not yet judged. Its
+    /// deployment lists no other apps, and its explanation names only apps that `may_view` accepts.
     pub fn status(
         &self,
         now: Now,
@@ -422,6 +422,8 @@ impl Scheduler {
 
         Some(api::AppStatus {
             app: App::clone(app),
+            state: None,
+            hidden_state: None,
             target: self.target(app),
             completed: workload.map_or(0, Workload::completed),
             instances: workload.into_iter().flat_map(Workload::instance_statuses).collect(),

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use mezzo_apps_core::{Change, Command, Config, Input, RequestLoad, TaskUsage, Usage};
 use mezzo_apps_model::api::{AppStatus, DeploymentState};
+use mezzo_apps_model::{AppState, Timestamp};
 use mezzo_types::AgentId;
 use serde_json::{Value, json};
 
@@ -120,6 +121,31 @@ fn count_rises_at_once_and_falls_after_the_delay() {
     let first = status(&world).autoscale.unwrap().decisions.remove(0);
     assert_eq!(first.reason, "cpu averages 100% on 2 instances (target 50%)");
     assert_eq!(world.scheduler.catalog().versions(&id("/web")).count(), 1);
+}
+
+#[test]
+fn app_that_grows_is_starting_for_two_minutes_unless_it_loses_an_earlier_instance() {
+    let world = with_four_instances();
+    let state = |ready, seconds| {
+        let time = Timestamp::from(world.now()).plus(Duration::from_secs(seconds));
+        AppStatus { ready, ..status(&world) }.judged(time).state.unwrap()
+    };
+
+    assert_eq!([state(4, 0), state(3, 0)], [AppState::Running, AppState::Starting]);
+    assert_eq!([state(3, 120), state(0, 0)], [AppState::Degraded; 2]);
+}
+
+#[test]
+fn app_that_is_down_keeps_its_obstacle_as_the_hidden_state() {
+    let world = sleeping();
+    let states = |down, held| {
+        let status = AppStatus { down, held, ..status(&world) }.judged(world.now().into());
+        (status.state.unwrap(), status.hidden_state)
+    };
+
+    assert_eq!(states(false, false), (AppState::Sleeping, None));
+    assert_eq!(states(false, true), (AppState::Held, None));
+    assert_eq!(states(true, true), (AppState::Down, Some(AppState::Held)));
 }
 
 #[test]
