@@ -95,7 +95,7 @@ fn summarize_apps(check: Check, statuses: &[AppStatus], held: &[Held]) -> Findin
         Some(problems) => check.warning(format!("{tally}; {problems}"), remedy),
         None => tally.finding(check, &remedy),
     };
-    if tally.has("down") {
+    if statuses.iter().any(|status| status.down) {
         finding.level = Level::Error;
     }
     finding

@@ -96,6 +96,10 @@ impl Baseline {
         !self.responses.gets.is_empty()
     }
 
+    pub fn has_few_gets(&self) -> bool {
+        self.responses.gets.len() < GETS_KEPT
+    }
+
     /// Returns whether the route's path and the visitors' requests work. A new leader needs these
     /// facts, but not the latest numbers.
     pub fn outline(&self) -> [Option<bool>; 2] {
@@ -115,7 +119,8 @@ impl Baseline {
     /// Returns whether the old release answers as in a warm-up, or has had no visitor since errors.
     pub fn may_recover(&self) -> bool {
         if self.has_worked() {
-            self.responses.visits.is_empty() && self.earlier.mostly_fail()
+            let has_failed = self.earlier.requests >= VISITS_MIN && self.earlier.mostly_fail();
+            has_failed && self.responses.visits.is_empty()
         } else {
             is_warm_up(self.responses.error_status)
         }

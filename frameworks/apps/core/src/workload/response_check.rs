@@ -326,16 +326,22 @@ impl Comparison {
     ) {
         baseline.responses = self.old.add(cx.now, report);
 
+        // After errors, a few good responses may be luck.
+        let is_in_doubt =
+            baseline.may_recover() || (self.recovery_since_ns.is_some() && baseline.has_few_gets());
         let awaits_recovery = self.awaits_baseline
-            && baseline.may_recover()
+            && is_in_doubt
             && Capacity::new(instances).stops_first()
             && cx.now.since(*self.recovery_since_ns.get_or_insert(cx.now.mono_ns))
                 < WARM_UP_PATIENCE;
-        if awaits_recovery {
+        if !awaits_recovery {
+            self.awaits_baseline &= !baseline.is_known();
+            return;
+        }
+
+        set_timer(instances, AppTimer::Baseline, Some(BASELINE_WAIT_MAX), cx);
+        if !baseline.has_worked() {
             self.old = Recent::default();
-            set_timer(instances, AppTimer::Baseline, Some(BASELINE_WAIT_MAX), cx);
-        } else if baseline.is_known() {
-            self.awaits_baseline = false;
         }
     }
 

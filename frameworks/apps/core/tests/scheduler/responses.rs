@@ -320,6 +320,20 @@ fn errors_of_an_old_release_that_falls_silent_still_excuse_the_new_release() {
 }
 
 #[test]
+fn one_good_response_of_the_old_release_is_no_recovery() {
+    let mut router = Router::default();
+    let mut world = serving(1, &stop_first(), &router);
+    let plan = update(&mut world, json!({"cmd": "503"}));
+
+    let never = Some(Timestamp::from(world.now()).plus(Duration::from_hours(1)));
+    for (warm_up_end, seconds) in [(never, 5.0), (None, 1.0), (never, 90.0)] {
+        router.old_warm_up_end = warm_up_end;
+        router.run(&mut world, seconds);
+    }
+    assert_eq!(world.state(&plan), Succeeded);
+}
+
+#[test]
 fn repair_of_an_app_that_stops_first_waits_for_one_warm_up_and_says_so() {
     let mut fields = stop_first();
     fields["mezzo"] = json!({"progressDeadline": 20});
