@@ -106,7 +106,10 @@ fn group(mezzo: &Command, title: &str, names: &[&str]) -> Command {
         let about = match name {
             // clap adds this command only when it parses.
             "help" => "Print this message or the help of a command".to_owned(),
-            _ => mezzo.find_subcommand(name)?.get_about()?.to_string(),
+            // In a build without daemons, `agent` and `log` are aliases of other commands.
+            _ => {
+                mezzo.get_subcommands().find(|own| own.get_name() == name)?.get_about()?.to_string()
+            }
         };
         Some(Command::new(format!("{name:width$}")).about(about))
     });
