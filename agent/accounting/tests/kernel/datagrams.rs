@@ -30,6 +30,8 @@ def ask(client, host=None):
     ready = select.select(servers + [client], [], [], 0.2)[0]
     if not ready or ready[0] is client: return 'lost'
     ready[0].sendto(b'', ready[0].recvfrom(1)[1])
+    # A socket that has moved to another backend meanwhile drops the reply.
+    if not select.select([client], [], [], 0.2)[0]: return 'lost'
     return f'{servers.index(ready[0]) + 1} from {client.recvfrom(1)[1][0]}'
 def connected(family, host):
     client = udp(family)
