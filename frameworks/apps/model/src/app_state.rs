@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::Timestamp;
 use crate::api::{AppStatus, DeploymentState};
 
-/// Time after which an app is degraded if the instances that its autoscaler has added are not ready.
+/// Time after which an app is degraded if the instances that its autoscaler added are not ready.
 const SCALING_TIME_MAX: Duration = Duration::from_mins(2);
 
 /// The state of an app. `docs/reference/states.md` defines each word.
