@@ -210,7 +210,13 @@ impl ResponseCheck {
         }
 
         let outline = self.baseline.outline();
-        let is_excused = is_disturbed && sample.old.error_status != 0 && self.baseline.has_worked();
+        // The stop of the last old instance can break a request of a slower router.
+        let is_broken_by_stop = sample.old.error_status == 502
+            && Capacity::new(instances).stops_first()
+            && routed(instances, Mark::Stale).all(|own| instances.target().is_current(own));
+        let is_excused = (is_disturbed || is_broken_by_stop)
+            && sample.old.error_status != 0
+            && self.baseline.has_worked();
         if !sample.old.is_empty() && !is_excused {
             comparison.follow_old_release(sample.old, &mut self.baseline, instances, cx);
         }

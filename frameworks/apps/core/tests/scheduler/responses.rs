@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use mezzo_apps_core::{Change, Command, Plan, Source};
+use mezzo_apps_core::{Change, Command, Input, Plan, Source};
 use mezzo_apps_model::Timestamp;
 use mezzo_apps_model::api::DeploymentState::{
     self, AwaitingPromotion, Failed, Paused, Running, Succeeded,
 };
-use mezzo_apps_model::routing::Counts;
+use mezzo_apps_model::routing::{Counts, Responses, Sample};
 use serde_json::{Value, json};
 
 use crate::cluster::ClusterExt;
@@ -331,6 +331,23 @@ fn one_good_response_of_the_old_release_is_no_recovery() {
         router.run(&mut world, seconds);
     }
     assert_eq!(world.state(&plan), Succeeded);
+}
+
+#[test]
+fn request_that_the_stop_of_the_old_release_breaks_excuses_no_release() {
+    let mut router = Router::default();
+    let mut world = serving(1, &stop_first(), &router);
+    let plan = update(&mut world, json!({"cmd": "500"}));
+    router.run(&mut world, 0.2);
+
+    let release = world.scheduler.compared(&id(WEB)).unwrap()[1].unix_ms();
+    let mut old = Responses::default();
+    old.add_get(502);
+    let sample = Sample { app: (&id(WEB)).into(), release, old, new: Responses::default() };
+    world.deliver(Input::Responses(id(WEB), sample));
+
+    router.run(&mut world, 90.0);
+    assert_eq!((world.state(&plan), world.commands(WEB)), (Failed, vec!["v1".to_owned()]));
 }
 
 #[test]
