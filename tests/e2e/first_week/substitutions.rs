@@ -7,8 +7,6 @@ use std::collections::BTreeMap;
 const ELLIPSIS: &str = "…";
 /// A number with more digits is an id or a port, and not a count or an HTTP status.
 const COUNT_DIGITS_MAX: usize = 3;
-/// The unit of a size varies with its number, because agents measure only every few seconds.
-const SIZE_UNITS: [&str; 4] = ["B", "KiB", "MiB", "GiB"];
 
 /// The real value of each word that varies between runs, such as a token, an id or an agent's name.
 ///
@@ -72,7 +70,7 @@ fn varying_words<'a>(documented: &'a str, real: &'a str) -> Option<Vec<(&'a str,
         };
         if may_vary {
             pairs.push((word, real));
-        } else if word != real && ![word, real].iter().all(|unit| SIZE_UNITS.contains(unit)) {
+        } else if word != real {
             return None;
         }
     }
