@@ -213,7 +213,7 @@ impl ResponseCheck {
         // The stop of the last old instance can break a request of a slower router.
         let is_broken_by_stop = sample.old.error_status == 502
             && Capacity::new(instances).stops_first()
-            && routed(instances, Mark::Stale).all(|own| instances.target().is_current(own));
+            && routed(instances, Mark::Stale).next().is_none();
         let is_excused = (is_disturbed || is_broken_by_stop)
             && sample.old.error_status != 0
             && self.baseline.has_worked();
@@ -310,8 +310,7 @@ impl ResponseCheck {
 impl Comparison {
     /// Starts anew whenever the new release gets its first instance, or loses its last instance.
     fn review(&mut self, instances: &Instances, cx: &mut Context) {
-        let is_current = |instance: &Instance| instances.target().is_current(instance);
-        let is_serving = routed(instances, Mark::Current).any(is_current);
+        let is_serving = routed(instances, Mark::Current).next().is_some();
         if is_serving != self.is_serving {
             self.is_serving = is_serving;
             self.changed_ns = cx.now.mono_ns;
@@ -407,9 +406,7 @@ impl WarmUp {
     /// Notes that the `Current` or the `Stale` release answers as in a warm-up. Returns the time by
     /// which all its routed instances must have warmed up.
     fn note_error(&mut self, instances: &Instances, mark: Mark, cx: &Context) -> Option<Timestamp> {
-        let own = routed(instances, mark)
-            .filter(|instance| instances.target().is_current(instance) == (mark == Mark::Current));
-        for instance in own {
+        for instance in routed(instances, mark) {
             if self.tasks.insert(instance.task_id()) {
                 self.end = Some(cx.time().plus(WARM_UP_PATIENCE));
             }
@@ -423,10 +420,12 @@ fn is_checked(app: &App) -> bool {
         && app.mezzo.routes.iter().any(|route| route.protocol.has_requests())
 }
 
-/// Returns the routed instances in the slots with that `mark`. A slot may have both releases.
+/// Returns the routed instances of the `Current` or the `Stale` release. A slot may have both.
 fn routed(instances: &Instances, mark: Mark) -> impl Iterator<Item = &Instance> {
     let marked = instances.marked(mark).flat_map(|key| instances.slot(key));
-    marked.filter(|instance| instance.is_routed())
+    marked.filter(move |instance| {
+        instance.is_routed() && instances.target().is_current(instance) == (mark == Mark::Current)
+    })
 }
 
 /// Keeps the instances that were available before a regression from replacing old instances.
