@@ -11,7 +11,6 @@ use mezzo_apps_model::api::{
     AppStatus, Deployment, DeploymentState, InstanceState, PREFIX, Plan, Progress, Run, RunState,
     TaskFailure,
 };
-use mezzo_apps_model::project::ReleaseId;
 use mezzo_apps_model::{App, Job, PathId, Seconds, Timestamp};
 use mezzo_health::Silence;
 use serde_json::json;
@@ -36,7 +35,7 @@ const USUAL_START_TIME: Duration = Duration::from_secs(5);
 
 /// Follows a deployment, and its rollback, until it ends or needs a decision.
 pub(super) async fn deployment(client: &Client, id: &str) -> Result<(), Failure> {
-    wait(client, of_deployment(id), None).await
+    wait(client, of_deployment(id)).await
 }
 
 /// Follows all apps of a plan, changed or not, until they are deployed, fail or need a decision.
@@ -46,15 +45,16 @@ pub(super) async fn plan(client: &Client, plan: Plan) -> Result<(), Failure> {
         return Ok(());
     }
 
-    let query = Progress { deployment_id, releases, replaced_settings, ..Progress::default() };
-    wait(client, query, release).await
+    let waited = Seconds::default();
+    wait(client, Progress { deployment_id, releases, replaced_settings, release, waited }).await
 }
 
 fn of_deployment(id: &str) -> Progress {
     Progress { deployment_id: Some(id.to_owned()), ..Progress::default() }
 }
 
-async fn wait(client: &Client, query: Progress, release: Option<ReleaseId>) -> Result<(), Failure> {
+async fn wait(client: &Client, query: Progress) -> Result<(), Failure> {
+    let release = query.release.clone();
     let mut lines = Lines::new();
     let (ended, statuses) = follow(client, query, &mut lines).await?;
     if let Some(release) = &release {

@@ -107,6 +107,12 @@ impl Projects {
         self.records.get(self.open.get(app)?).map(Box::as_ref)
     }
 
+    /// Returns whether a release of the app's project has succeeded.
+    pub fn has_succeeded(&self, release: &ReleaseId, app: &PathId) -> bool {
+        self.records.get(release).is_some_and(|record| record.has_succeeded())
+            && self.project_of(app).as_ref() == Some(&release.project)
+    }
+
     /// Returns whether an app is removed when its open release succeeds.
     pub fn is_pruned(&self, app: &PathId) -> bool {
         self.open_release(app).is_some_and(|record| record.pruned.contains(app))

@@ -492,6 +492,8 @@ pub struct Progress {
     pub releases: BTreeMap<PathId, Option<Timestamp>>,
     /// See [`Plan::replaced_settings`]. An app that has these settings again counts as failed.
     pub replaced_settings: BTreeMap<PathId, Timestamp>,
+    /// See [`Plan::release`]. Once it has succeeded, the next release may replace its apps.
+    pub release: Option<ReleaseId>,
     /// Time since the plan. An app without a deployment fails after its `progressDeadline`.
     pub waited: Seconds,
 }

@@ -26,11 +26,17 @@ type MayView<'a> = &'a dyn Fn(&PathId) -> bool;
 
 impl Scheduler {
     /// Combines the states of the named apps. The result is `Succeeded` only if each app runs the
-    /// named release with all its instances, runs and routes.
+    /// named release with all its instances, runs and routes, or did so until the next release.
     pub fn progress(&self, now: Now, query: &api::Progress, may_view: MayView) -> api::Deployment {
-        let verdicts = query
-            .releases
-            .iter()
+        // An apply that has waited for its turn can begin before the client asks again.
+        let has_succeeded =
+            |id| query.release.as_ref().is_some_and(|own| self.projects.has_succeeded(own, id));
+        let is_lost =
+            |(id, release): &(&PathId, &Option<Timestamp>)| self.release_of(id) != **release;
+        let mut open = query.releases.iter().filter(|app| !(is_lost(app) && has_succeeded(app.0)));
+
+        let verdicts = open
+            .clone()
             .map(|(id, release)| self.judge(now, id, *release, query.waited.0, may_view));
         let settings =
             query.replaced_settings.iter().map(|(id, version)| self.judge_settings(id, *version));
@@ -39,10 +45,8 @@ impl Scheduler {
         // The deployment knows why it has failed, unless an earlier leader has ended it.
         let id = query.deployment_id.clone().unwrap_or_default();
         let known = DeploymentId::parse(&id).and_then(|id| self.deployment_status(id));
-        let is_lost =
-            |(id, release): &(&PathId, &Option<Timestamp>)| self.release_of(id) != **release;
         let failure = known.as_ref().filter(|known| known.state == Failed).or_else(|| {
-            let (id, release) = query.releases.iter().find(is_lost)?;
+            let (id, release) = open.find(is_lost)?;
             self.deployments.failure_since(id, (*release)?)
         });
         if let Some(failure) = failure

@@ -240,6 +240,21 @@ fn equal_file_joins_a_running_release_and_another_file_needs_force() {
 }
 
 #[test]
+fn wait_succeeds_if_the_next_release_begins_right_after_the_success() {
+    for next in ["v3", "crash"] {
+        let mut world = after(&[&pair("v1", "v1")]);
+        let query = world.apply(&pair("v2", "v1")).unwrap();
+        world.run(60.0);
+
+        world.apply(&pair(next, next)).unwrap();
+        assert_eq!(world.wait(&query), DeploymentState::Succeeded);
+        world.run(60.0);
+        world.fail_over();
+        assert_eq!(world.wait(&query), DeploymentState::Succeeded);
+    }
+}
+
+#[test]
 fn paused_release_stays_until_a_user_returns_it() {
     let mut world = after(&[&pair("v1", "v1")]);
     let request = Request { pauses_on_failure: true, ..by_ann(Source::File) };

@@ -260,6 +260,7 @@ impl World {
         let mut query = Progress {
             deployment_id: Some(plan.id.to_string()),
             replaced_settings: plan.replaced_settings(),
+            release: self.scheduler.release_of_plan(&plan),
             ..Progress::default()
         };
         for name in apps.iter().map(|app| id(app["id"].as_str().unwrap())) {
