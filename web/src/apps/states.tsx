@@ -69,8 +69,10 @@ export function AppBadge({ status }: { status: AppStatus }) {
 }
 
 export function needsAttention(status: AppStatus): boolean {
-  const { state, held, unknown, waiting, stayed, imageWarning } = status;
-  const isTroubled = state ? ["bad", "warning"].includes(APP_TONES[state]) : unknown || waiting;
+  const { app, state, held, unknown, waiting, stayed, imageWarning } = status;
+  const isTroubled = app.mezzo.job
+    ? unknown || waiting
+    : ["bad", "warning"].includes(APP_TONES[state ?? "unknown"]);
   return Boolean(isTroubled || held || stayed?.needsAttention || imageWarning);
 }
 

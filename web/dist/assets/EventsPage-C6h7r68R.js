@@ -1,1 +1,0 @@
-import{Yt as e,wt as n}from"./index-B7n7m3kF.js";import{t}from"./Journal-DqpUJs8S.js";var r=e();function i(){return r.jsx(n,{title:`Events`,command:`mezzo events`,children:r.jsx(t,{})})}export{i as default};
