@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use hyper::Method;
 use mezzo_apps_model::api::PREFIX;
-use mezzo_apps_model::built::{ImageLookup, ImageReport, KeepImage, KeptImage, SourceQuery};
+use mezzo_apps_model::built::{ImageLookup, KeepImage, KeptImage, SourceQuery};
 use mezzo_builds::BuiltImage;
 use serde_json::json;
 use tokio::time::sleep;
@@ -26,11 +26,6 @@ impl Client {
         agent_id: &str,
     ) -> Result<Vec<KeptImage>, RequestError> {
         self.get(&format!("{PREFIX}/images/only-on/{}", percent_encoded(agent_id))).await
-    }
-
-    /// Returns the bytes of each role, and the images that lack copies.
-    pub(crate) async fn image_report(&self) -> Result<ImageReport, RequestError> {
-        self.get(&format!("{PREFIX}/images/report")).await
     }
 
     /// Returns an image with its holders, the best first.

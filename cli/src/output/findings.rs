@@ -22,7 +22,9 @@ impl ReportFailure for Check {
         let text = failure.to_string();
         let (problem, remedy) = text.split_once("; ").unwrap_or((&text, default_remedy));
         let message = [&[problem.to_owned()], failure.causes()].concat().join(": ");
-        Finding { level, ..self.warning(message, remedy) }
+        let mut finding = self.warning(message, remedy);
+        finding.level = level;
+        finding
     }
 }
 

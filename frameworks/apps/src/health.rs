@@ -1,5 +1,5 @@
-//! Runs the checks of `mezzo-health` beside the leader's loop, and reports their lasting faults to
-//! the journal. A survey without news starts no round, unless projects have volumes.
+//! Reads the facts for the checks of `mezzo-health` beside the leader's loop, and reports lasting
+//! faults to the journal. A survey without news starts no round, unless projects have volumes.
 //!
 //! The permission set `scheduler` allows all checks. Other rules must grant `view_roles`,
 //! `view_frameworks`, `view_services`, and `get_endpoints` for `/metrics/snapshot`. A check that
@@ -41,7 +41,7 @@ use crate::server::Node;
 /// Time limit for one request, so that a hung server does not stop the other checks.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Checks that run together.
+/// Checks whose facts are read together.
 trait Checks: Send {
     /// Notes its size in `pace`. Returns `None` if no check could run.
     fn survey(

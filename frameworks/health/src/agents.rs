@@ -8,7 +8,8 @@ use mezzo_sdk::v1::master::response::get_agents::Agent;
 use mezzo_sdk::v1::{AgentInfo, DrainState};
 use mezzo_toolkit::mark_gone_advice;
 
-use crate::{Cause, Check, Condition, Conditions, Finding, Tally, problems};
+use crate::machines::{self, missing_agents};
+use crate::{Cause, Check, Condition, Conditions, Facts, Finding, Tally, problems};
 
 /// The states of agents that are missing for an unknown reason.
 const MISSING_STATES: [&str; 3] = ["disconnected", "recovering", "unreachable"];
@@ -16,12 +17,32 @@ const MISSING_REMEDY: &str =
     "check that the missing agents run and reach the masters, with `mezzo doctor` on each";
 const SHUTDOWN_REMEDY: &str = "wait for the reboot, or switch the machines on again";
 
-pub fn findings(list: &GetAgents, conditions: &Conditions<'_>) -> Vec<Finding> {
-    let mut findings = vec![states(list, conditions)];
-    findings.extend(problems::findings(list, conditions));
-    findings.extend(held_spares(conditions));
+pub(crate) fn check(facts: &Facts<'_>) -> Option<Vec<Finding>> {
+    let machines = facts.machines?;
+    let list = machines.agents;
+    let conditions = Conditions::new(list);
+    let missing = missing_agents(list, &conditions);
+
+    // The loss of a master is the graver news about a machine.
+    let silent_masters = machines.hosts_of_silent_masters();
+    let mut summary = states(list, &conditions);
+    for (info, cause) in &missing {
+        let host = info.hostname.as_str();
+        summary.skip(format!("agent/{host}"));
+        if machines.is_drained(info) || silent_masters.contains(host) {
+            summary.skip(format!("machine/{host}"));
+        } else {
+            let remedy = format!("{}; {}", remedy(*cause), loss_remedy(name_of(info)));
+            machines::fail(&mut summary, host, name_of(info), "agent", &remedy);
+        }
+    }
+
+    let missing_hosts = missing.iter().map(|(info, _)| info.hostname.as_str()).collect();
+    let mut findings = vec![summary];
+    findings.extend(problems::findings(list, &conditions, &missing_hosts));
+    findings.extend(held_spares(&conditions));
     findings.extend(blocked_ports(list));
-    findings
+    Some(findings)
 }
 
 /// Returns the state of a registered agent, without regard to its [`Condition`].
@@ -92,7 +113,7 @@ fn remedies(tally: &Tally, conditions: &Conditions<'_>) -> Vec<String> {
     remedies
 }
 
-pub(crate) fn remedy(cause: Cause) -> &'static str {
+fn remedy(cause: Cause) -> &'static str {
     match cause {
         Cause::Machine => "check the power and the network of the silent machines",
         Cause::Daemon => MISSING_REMEDY,
@@ -100,7 +121,7 @@ pub(crate) fn remedy(cause: Cause) -> &'static str {
     }
 }
 
-pub(crate) fn loss_remedy(agent: &str) -> String {
+fn loss_remedy(agent: &str) -> String {
     format!("if a machine and its data are lost, {}", mark_gone_advice(agent))
 }
 
@@ -138,9 +159,11 @@ mod tests {
 
     use super::*;
     use crate::conditions::tests::list_with_suspect;
+    use crate::machines::Machines;
 
-    fn report(list: &GetAgents) -> Value {
-        json!(findings(list, &Conditions::new(list)))
+    fn report(agents: &GetAgents) -> Value {
+        let machines = Machines { masters: &Default::default(), agents, drained: &BTreeSet::new() };
+        json!(check(&Facts { machines: Some(machines), ..Facts::default() }))
     }
 
     #[test]

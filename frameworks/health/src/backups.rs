@@ -8,7 +8,7 @@ use mezzo_journal::{Kind, Note, Subject, SubjectKind};
 use mezzo_text::{age, truncated};
 
 use crate::listing::first_of;
-use crate::{Check, Finding, Survey};
+use crate::{Check, Facts, Finding};
 
 pub const CHECK: Check = Check("backups");
 
@@ -67,12 +67,12 @@ impl fmt::Display for State {
 
 /// Returns one finding for each state that a set has, the worst first. Only failed and overdue
 /// backups are errors.
-pub fn findings(sets: &[SetBackups], now: Timestamp) -> Vec<Finding> {
-    let mut sets = Vec::from_iter(sets);
+pub(crate) fn check_sets(facts: &Facts<'_>) -> Option<Vec<Finding>> {
+    let mut sets = Vec::from_iter(facts.backups?);
     sets.sort_by_key(|set| (State::of(set), set.last_backup.as_ref().map(|backup| backup.time)));
 
     let groups = sets.chunk_by(|left, right| State::of(left) == State::of(right));
-    groups.filter_map(|group| summarize(group, now)).collect()
+    Some(groups.filter_map(|group| summarize(group, facts.now)).collect())
 }
 
 /// Returns whether an app keeps data outside of all sets. A one-off task only borrows the data of
@@ -82,34 +82,17 @@ pub fn has_unmanaged_data(app: &App) -> bool {
 }
 
 /// Names the apps whose data lies outside of all sets.
-pub fn unmanaged_data(apps: &[&App]) -> Option<Finding> {
-    let apps = apps.iter().filter(|app| has_unmanaged_data(app));
+pub(crate) fn check_unmanaged_data(facts: &Facts<'_>) -> Option<Vec<Finding>> {
+    let apps = facts.apps.iter().filter(|app| has_unmanaged_data(app));
     let names = Vec::from_iter(apps.map(|app| app.id.to_string()));
     if names.is_empty() {
-        return None;
+        return Some(Vec::new());
     }
 
-    Some(CHECK.skipped(format!(
+    Some(vec![CHECK.skipped(format!(
         "no backup covers the host paths, named volumes and external volumes of {}",
         first_of(names, ", ")
-    )))
-}
-
-/// Records each set whose backups fail, and each problem that a good backup has left.
-pub fn survey(survey: &mut Survey, sets: &[SetBackups], now: Timestamp) {
-    survey.pass("backup", "a backup has succeeded, or is no longer scheduled");
-    survey.pass("backup-warning", "the latest backup has left no problem");
-
-    for set in sets {
-        let key = key_of(&set.set);
-        let state = State::of(set);
-        if state.is_failing() {
-            survey.fail(format!("backup/{key}"), note(set, now));
-            survey.skip(format!("backup-warning/{key}"));
-        } else if state == State::Warning {
-            survey.fail(format!("backup-warning/{key}"), note(set, now));
-        }
-    }
+    ))])
 }
 
 /// Describes sets that have the same state. The first set has the oldest backup.
@@ -130,11 +113,23 @@ fn summarize(sets: &[&SetBackups], now: Timestamp) -> Option<Finding> {
         1 => remedy(first),
         _ => format!("for the first set: {}", remedy(first)),
     };
-    Some(if state.is_failing() {
+    let mut finding = if state.is_failing() {
         CHECK.error(message, remedy)
     } else {
         CHECK.warning(message, remedy)
-    })
+    };
+
+    // A failure is a problem, and so is what a good backup has left. Other warnings are advice.
+    for set in sets {
+        let key = key_of(&set.set);
+        if state.is_failing() {
+            finding.fail(format!("backup/{key}"), note(set, now));
+            finding.skip(format!("backup-warning/{key}"));
+        } else if state == State::Warning {
+            finding.fail(format!("backup-warning/{key}"), note(set, now));
+        }
+    }
+    Some(finding)
 }
 
 fn note(set: &SetBackups, now: Timestamp) -> Note {
@@ -212,8 +207,12 @@ mod tests {
     use mezzo_apps_model::backup::FailedBackup;
 
     use super::*;
-    use crate::Level;
     use crate::survey::Verdict;
+    use crate::{Level, Survey};
+
+    fn facts(sets: &[SetBackups]) -> Facts<'_> {
+        Facts { backups: Some(sets), now: at_hour(10), ..Facts::default() }
+    }
 
     fn at_hour(hour: u64) -> Timestamp {
         Timestamp::default().plus(Duration::from_secs(hour * 3600))
@@ -251,7 +250,7 @@ mod tests {
     }
 
     fn levels(set: SetBackups) -> Vec<Level> {
-        findings(&[set], at_hour(10)).iter().map(|finding| finding.level).collect()
+        crate::findings(&facts(&[set])).iter().map(|finding| finding.level).collect()
     }
 
     #[test]
@@ -271,7 +270,7 @@ mod tests {
         let bare = SetBackups { policy: None, last_backup: None, ..backed_up("cache", 0) };
         let sets = [backed_up("new", 9), bare, backed_up("old", 7), failed(backed_up("data", 2))];
 
-        let report = findings(&sets, at_hour(10));
+        let report = crate::findings(&facts(&sets));
 
         assert_eq!(
             Vec::from_iter(report.iter().map(|finding| finding.message.as_str())),
@@ -291,20 +290,17 @@ mod tests {
     fn many_sets_share_one_finding() {
         let sets = Vec::from_iter((0..100).map(|index| failed(backed_up(&format!("v{index}"), 1))));
 
-        let report = findings(&sets, at_hour(10));
+        let report = crate::findings(&facts(&sets));
 
         assert_eq!(report.len(), 1);
+        assert_eq!(Survey::of(&facts(&sets)).faulty_keys().len(), 100);
         assert!(report[0].message.ends_with("; and 97 more"), "{}", report[0].message);
     }
 
     #[test]
     fn good_backup_with_a_warning_ends_the_failure() {
         const FAILURE: &str = "backup/%2Fshop:.%2Fdata";
-        let survey_of = |set| {
-            let mut result = Survey::default();
-            survey(&mut result, &[set], at_hour(10));
-            result
-        };
+        let survey_of = |set| Survey::of(&facts(&[set]));
         assert_eq!(survey_of(failed(backed_up("./data", 2))).faulty_keys(), [FAILURE]);
 
         let mut set = backed_up("./data", 9);

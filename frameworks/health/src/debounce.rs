@@ -54,10 +54,10 @@ impl Debounce {
             }
         }
 
-        for (path, note) in survey.faults() {
+        for (path, verdict) in survey.verdicts() {
+            let Verdict::Faulty { note, has_lasted } = verdict else { continue };
             let key = format!("{KEY_PREFIX}{path}");
-            if !open.contains(&key) && (survey.has_lasted(path) || duration_of(&key) >= BEGIN_DELAY)
-            {
+            if !open.contains(&key) && (*has_lasted || duration_of(&key) >= BEGIN_DELAY) {
                 reports.push(Report::Begin { key, note: note.clone() });
             }
         }
@@ -85,11 +85,12 @@ mod tests {
             }
             let mut survey = Survey::default();
             if !word.contains('?') {
-                survey.pass("machine", "back");
+                survey.insert("machine".to_owned(), Verdict::Healthy("back"));
             }
             for host in word.matches(char::is_alphabetic) {
                 let note = Note::new(Subject::cluster(host), Kind::Finding, format!("{time_s} s"));
-                survey.fail(format!("machine/{host}"), note);
+                survey
+                    .insert(format!("machine/{host}"), Verdict::Faulty { note, has_lasted: false });
             }
 
             for report in debounce.observe(start + Duration::from_secs(time_s), &survey, &open) {

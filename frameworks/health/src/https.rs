@@ -1,13 +1,35 @@
 //! Reports the certificates of routes.
 
 use mezzo_apps_model::certificates::{CertificateState, CertificateStatus};
-use mezzo_apps_model::{App, subject_of};
+use mezzo_journal::Subject;
 
-use crate::{Check, Finding, Survey, Tally};
+use crate::{Check, Facts, Finding, Tally};
 
-pub const CHECK: Check = Check("https");
+const CHECK: Check = Check("https");
 
-pub fn finding(statuses: &[CertificateStatus]) -> Finding {
+pub struct Certificate {
+    pub status: CertificateStatus,
+    /// An app that has a route for the host. A fault is a problem of that app.
+    pub owner: Option<Subject>,
+}
+
+pub(crate) fn check(facts: &Facts<'_>) -> Option<Vec<Finding>> {
+    let certificates = facts.certificates?;
+    let parts = certificates.iter().filter_map(|Certificate { status, owner }| {
+        let key = format!("https/{}", status.host);
+        let mut part = summarize(&[status]).into_problem(&key, owner.clone()?, "mezzo routes");
+        // A new attempt is no success yet.
+        if status.state == CertificateState::Pending {
+            part.skip(key);
+        }
+        Some(part)
+    });
+
+    let statuses = Vec::from_iter(certificates.iter().map(|certificate| &certificate.status));
+    Some(Vec::from_iter((!statuses.is_empty()).then(|| summarize(&statuses).standing_for(parts))))
+}
+
+fn summarize(statuses: &[&CertificateStatus]) -> Finding {
     let mut tally = Tally::new(&["renewal failed", "expiring", "missing", "expired"]);
     for status in statuses {
         tally.add(&status.state.to_string(), &status.host);
@@ -22,21 +44,5 @@ pub fn finding(statuses: &[CertificateStatus]) -> Finding {
     match state {
         CertificateState::Expired => CHECK.error(message, remedy),
         _ => CHECK.warning(message, remedy),
-    }
-}
-
-/// Records each faulty certificate as a problem of an app that has a route for its host.
-pub fn survey<'a>(
-    survey: &mut Survey,
-    certificates: impl IntoIterator<Item = (&'a App, &'a CertificateStatus)>,
-) {
-    survey.pass("https", "the certificate is valid, or no longer needed");
-    for (app, status) in certificates {
-        let key = format!("https/{}", status.host);
-        // A new attempt is no success yet.
-        if status.state == CertificateState::Pending {
-            survey.skip(&key);
-        }
-        survey.add(&key, subject_of(app), finding(std::slice::from_ref(status)), "mezzo routes");
     }
 }

@@ -2,14 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use mezzo_apps_model::built::{HolderState, ImageReport, ImageUsage, KeptImage, LostImage};
+use mezzo_apps_model::built::{HolderState, ImageUsage, KeptImage, LostImage};
 use mezzo_journal::{Kind, Note, Subject, SubjectKind};
 use mezzo_text::bytes;
 
 use crate::listing::first_of;
-use crate::{Check, Finding, Survey};
+use crate::{Check, Facts, Finding};
 
-pub const CHECK: Check = Check("images");
+const CHECK: Check = Check("images");
 
 /// Percentage of its limit from which a role's images cause a warning.
 const FULL_PERCENT: u128 = 90;
@@ -17,7 +17,8 @@ const FULL_PERCENT: u128 = 90;
 const REBUILD: &str = "build the image again with `mezzo app apply` or `mezzo app update --build`";
 
 /// Returns no finding for a cluster without built images. Only a lost image is an error.
-pub fn findings(report: &ImageReport) -> Vec<Finding> {
+pub(crate) fn check(facts: &Facts<'_>) -> Option<Vec<Finding>> {
+    let report = facts.images?;
     let findings = [
         lost_finding(&report.lost),
         copies_finding(&report.degraded),
@@ -25,22 +26,34 @@ pub fn findings(report: &ImageReport) -> Vec<Finding> {
     ];
     let findings = Vec::from_iter(findings.into_iter().flatten());
     if !findings.is_empty() || report.usages.is_empty() {
-        return findings;
+        return Some(findings);
     }
 
     let size = bytes(report.usages.iter().map(|usage| usage.bytes).sum());
-    vec![CHECK.ok(if report.degraded.is_empty() {
+    Some(vec![CHECK.ok(if report.degraded.is_empty() {
         format!("{size} of built images, with all their copies")
     } else {
         format!("{size} of built images; further copies are under way")
-    })]
+    })])
 }
 
-/// Records each app whose image is lost, and copies that fail. An absent holder is no problem of
-/// its own, because its machine already is a problem.
-pub fn survey(survey: &mut Survey, report: &ImageReport) {
-    survey.pass("image", "an agent has the app's image");
-    for lost in &report.lost {
+/// Returns `ROLE/NAME`, which omits the digest.
+pub fn short_name(KeptImage { image, .. }: &KeptImage) -> String {
+    format!("{}/{}", image.role(), image.name())
+}
+
+/// A lost image is a problem of each of its apps.
+fn lost_finding(lost: &[LostImage]) -> Option<Finding> {
+    let first = lost.first()?;
+    let apps = BTreeSet::from_iter(lost.iter().flat_map(|lost| &lost.apps));
+    let apps = first_of(apps.iter().map(ToString::to_string).collect(), ", ");
+
+    let mut finding = CHECK.error(
+        format!("no agent that answers has the image of {apps}, so new instances may not start"),
+        remedy(first),
+    );
+
+    for lost in lost {
         for app in &lost.apps {
             let subject = Subject::new(SubjectKind::App, app.as_str(), lost.image.role());
             let summary = format!(
@@ -49,32 +62,10 @@ pub fn survey(survey: &mut Survey, report: &ImageReport) {
                 remedy(lost)
             );
             let note = Note::new(subject, Kind::Finding, summary).hint("mezzo status");
-            survey.fail(format!("image/{}", app.as_str().replace('/', "%2F")), note);
+            finding.fail(format!("image/{}", app.as_str().replace('/', "%2F")), note);
         }
     }
-
-    survey.pass("image-copies", "no copy of an image fails any more");
-    if report.degraded.iter().any(|image| image.copy_error.is_some())
-        && let Some(finding) = copies_finding(&report.degraded)
-    {
-        survey.add("image-copies/failing", Subject::cluster("images"), finding, "mezzo status");
-    }
-}
-
-/// Returns `ROLE/NAME`, which omits the digest.
-pub fn short_name(KeptImage { image, .. }: &KeptImage) -> String {
-    format!("{}/{}", image.role(), image.name())
-}
-
-fn lost_finding(lost: &[LostImage]) -> Option<Finding> {
-    let first = lost.first()?;
-    let apps = BTreeSet::from_iter(lost.iter().flat_map(|lost| &lost.apps));
-    let apps = first_of(apps.iter().map(ToString::to_string).collect(), ", ");
-
-    Some(CHECK.error(
-        format!("no agent that answers has the image of {apps}, so new instances may not start"),
-        remedy(first),
-    ))
+    Some(finding)
 }
 
 fn remedy(lost: &LostImage) -> String {
@@ -84,7 +75,8 @@ fn remedy(lost: &LostImage) -> String {
     format!("bring back one of {}, or {REBUILD}", first_of(lost.absent_holders.clone(), ", "))
 }
 
-/// Leaves out the images whose further copies are simply under way, as after each build.
+/// Leaves out the images whose further copies are simply under way, as after each build. Only a
+/// copy that fails is a problem, because the machine of an absent holder already is a problem.
 fn copies_finding(degraded: &[KeptImage]) -> Option<Finding> {
     let is_endangered = |image: &&KeptImage| {
         image.copy_error.is_some()
@@ -100,11 +92,16 @@ fn copies_finding(degraded: &[KeptImage]) -> Option<Finding> {
     let counts = images.iter().map(|image| {
         format!("{} ({} of {})", short_name(image), active_copies(image), image.wanted_copies)
     });
-    let remedy = match images.iter().find_map(|image| image.copy_error.as_ref()) {
-        Some(error) => format!("remove the cause of the latest failure: {error}"),
-        None => "wait for the new copies; `mezzo images ls` shows them".to_owned(),
+    let message = format!("too few copies of {}", first_of(counts.collect(), ", "));
+    let Some(error) = images.iter().find_map(|image| image.copy_error.as_ref()) else {
+        return Some(
+            CHECK.warning(message, "wait for the new copies; `mezzo images ls` shows them"),
+        );
     };
-    Some(CHECK.warning(format!("too few copies of {}", first_of(counts.collect(), ", ")), remedy))
+
+    let finding =
+        CHECK.warning(message, format!("remove the cause of the latest failure: {error}"));
+    Some(finding.into_problem("image-copies/failing", Subject::cluster("images"), "mezzo status"))
 }
 
 fn active_copies(image: &KeptImage) -> usize {
@@ -132,10 +129,11 @@ fn room_finding(usages: &[ImageUsage]) -> Option<Finding> {
 
 #[cfg(test)]
 mod tests {
+    use mezzo_apps_model::built::ImageReport;
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::Level;
+    use crate::{Level, Survey, findings};
 
     fn name() -> String {
         format!("mezzo://shop/web@sha256:{}", "a".repeat(64))
@@ -158,15 +156,15 @@ mod tests {
         let report = json!({"lost": lost, "degraded": degraded, "usages": usages});
         let report: ImageReport = serde_json::from_value(report).unwrap();
 
-        let mut verdicts = Survey::default();
-        survey(&mut verdicts, &report);
-        let [finding] = <[Finding; 1]>::try_from(findings(&report)).unwrap();
-        (finding, verdicts.faulty_keys().into_iter().map(str::to_owned).collect())
+        let facts = Facts { images: Some(&report), ..Facts::default() };
+        let [finding] = <[Finding; 1]>::try_from(findings(&facts)).unwrap();
+        (finding, Survey::of(&facts).faulty_keys().into_iter().map(str::to_owned).collect())
     }
 
     #[test]
     fn cluster_without_built_images_has_no_finding() {
-        assert!(findings(&ImageReport::default()).is_empty());
+        let facts = Facts { images: Some(&ImageReport::default()), ..Facts::default() };
+        assert!(findings(&facts).is_empty());
     }
 
     #[test]

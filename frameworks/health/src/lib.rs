@@ -1,27 +1,29 @@
-//! The checks of a cluster's health. Each public module judges one part of the cluster, and has two
-//! outputs:
+//! The checks of a cluster's health. A check is a function from [`Facts`] to [`Finding`]s, and
+//! `checks.rs` lists them all.
 //!
-//! - [`Finding`]s, which `mezzo status` prints. They fit on one screen in any cluster.
-//! - Verdicts in a [`Survey`], one for each machine, volume or certificate. They leave out advice
-//!   about settings. The leading app scheduler passes its surveys to a [`Debounce`], which begins
-//!   and ends the problems of the journal.
+//! `mezzo status` prints the [`findings`], which fit on one screen in any cluster. A finding also
+//! carries the keys of its problems, one for each machine, volume or certificate; advice about
+//! settings has none. The leading app scheduler gathers those in a [`Survey`] for a [`Debounce`],
+//! which begins and ends the problems of the journal.
 
 pub mod agents;
 pub mod backups;
+mod checks;
 mod conditions;
 mod debounce;
+mod facts;
 mod finding;
 pub mod https;
 pub mod images;
 mod listing;
 pub mod machines;
 pub mod masters;
-pub mod masters_backup;
+mod masters_backup;
 pub mod memory;
-pub mod notifications;
+mod notifications;
 mod problems;
 mod project_volume;
-pub mod releases;
+mod releases;
 pub mod routers;
 pub mod routes;
 pub mod secrets;
@@ -30,13 +32,16 @@ pub mod service_scheduler;
 mod survey;
 mod tally;
 pub mod tunnel;
-pub mod unkept_volumes;
+mod unkept_volumes;
 mod volume_owner;
 pub mod volumes;
 
+pub use checks::findings;
 pub use conditions::{Cause, Condition, Conditions, Silence, Suspect, now_seconds, seconds};
 pub use debounce::Debounce;
+pub use facts::Facts;
 pub use finding::{Check, Finding, Level};
+pub use listing::join_problems;
 pub use survey::Survey;
 pub use tally::Tally;
 pub use volume_owner::Owner;

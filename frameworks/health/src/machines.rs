@@ -8,7 +8,35 @@ use mezzo_sdk::v1::master::ListMastersResponse;
 use mezzo_sdk::v1::master::response::GetAgents;
 
 use crate::masters::{self, master_state};
-use crate::{Cause, Condition, Conditions, Survey, agents, problems};
+use crate::{Cause, Condition, Conditions, Finding, agents};
+
+/// The masters and the agents, as the leader lists them.
+#[derive(Clone, Copy)]
+pub struct Machines<'a> {
+    pub masters: &'a ListMastersResponse,
+    pub agents: &'a GetAgents,
+    /// The result of [`drained_agents`]. An operator may switch these agents off.
+    pub drained: &'a BTreeSet<String>,
+}
+
+impl<'a> Machines<'a> {
+    pub(crate) fn hosts_of_silent_masters(self) -> BTreeSet<&'a str> {
+        let masters = self.masters.masters.iter();
+        masters.filter(|master| master_state(master) == "silent").map(masters::host_of).collect()
+    }
+
+    /// Returns the hosts whose absence explains the results of other checks.
+    pub(crate) fn absent_hosts(self) -> BTreeSet<&'a str> {
+        let missing = missing_agents(self.agents, &Conditions::new(self.agents));
+        let mut hosts = self.hosts_of_silent_masters();
+        hosts.extend(missing.iter().map(|(info, _)| info.hostname.as_str()));
+        hosts
+    }
+
+    pub(crate) fn is_drained(self, agent: &AgentInfo) -> bool {
+        self.drained.contains(id_of(agent))
+    }
+}
 
 /// Returns the ids of the drained agents. The master lists a drain only while the agent is
 /// registered, so the other agents stay as they were `before`.
@@ -20,53 +48,11 @@ pub fn drained_agents(list: &GetAgents, before: &BTreeSet<String>) -> BTreeSet<S
     drained.map(|(info, _)| id_of(info).to_owned()).collect()
 }
 
-/// Records the lost machines, and the problems that the other agents report. An operator may switch
-/// off the `drained` agents. Returns the hosts whose absence explains the results of other checks.
-pub fn survey(
-    survey: &mut Survey,
-    masters: &ListMastersResponse,
-    list: &GetAgents,
-    drained: &BTreeSet<String>,
-) -> BTreeSet<String> {
-    survey.pass("machine", "the machine answers again, or was removed");
-    survey.pass("agent", "the agent no longer reports the problem");
-
-    let conditions = Conditions::new(list);
-    let mut absent_hosts = BTreeSet::new();
-    for (info, cause) in missing_agents(list, &conditions) {
-        let host = &info.hostname;
-        absent_hosts.insert(host.clone());
-        survey.skip(format!("agent/{host}"));
-        if drained.contains(id_of(info)) {
-            survey.skip(format!("machine/{host}"));
-        } else {
-            let name = agents::name_of(info);
-            let remedy = format!("{}; {}", agents::remedy(cause), agents::loss_remedy(name));
-            fail(survey, host, name, "agent", &remedy);
-        }
-    }
-
-    for info in list.agents.iter().map(|agent| &agent.agent_info) {
-        if !absent_hosts.contains(&info.hostname) {
-            problems::survey(survey, info, &conditions);
-        }
-    }
-
-    // The loss of a master is the graver news, so it replaces the note about the agent.
-    for master in masters.masters.iter().filter(|master| master_state(master) == "silent") {
-        let host = masters::host_of(master);
-        absent_hosts.insert(host.to_owned());
-        let agent = agents::all(list).find(|(info, _)| info.hostname == host);
-        let name = agent.map_or(host, |(info, _)| agents::name_of(info));
-        fail(survey, host, name, "master", masters::SILENCE_REMEDY);
-    }
-    absent_hosts
-}
-
-fn fail(survey: &mut Survey, host: &str, name: &str, daemon: &str, remedy: &str) {
+/// Adds the problem of a machine whose `daemon` does not answer.
+pub(crate) fn fail(finding: &mut Finding, host: &str, name: &str, daemon: &str, remedy: &str) {
     let summary = format!("the {daemon} on {name} does not answer; {remedy}");
     let note = Note::new(Subject::cluster(name), Kind::Finding, summary);
-    survey.fail(format!("machine/{host}"), note.hint(format!("mezzo {daemon}s")));
+    finding.fail(format!("machine/{host}"), note.hint(format!("mezzo {daemon}s")));
 }
 
 /// Returns the agents that do not answer, unless a new agent has taken their address.
@@ -105,11 +91,11 @@ mod tests {
     use super::*;
     use crate::conditions::tests::{broken_bridge, list_with_suspect};
     use crate::survey::Verdict;
+    use crate::{Facts, Survey};
 
-    fn check(list: &GetAgents, drained: &BTreeSet<String>) -> Survey {
-        let mut result = Survey::default();
-        survey(&mut result, &ListMastersResponse::default(), list, drained);
-        result
+    fn check(agents: &GetAgents, drained: &BTreeSet<String>) -> Survey {
+        let machines = Machines { masters: &ListMastersResponse::default(), agents, drained };
+        Survey::of(&Facts { machines: Some(machines), ..Facts::default() })
     }
 
     fn list_with_unreachable() -> GetAgents {
@@ -137,9 +123,14 @@ mod tests {
         let masters =
             ListMastersResponse { masters: ["b", "m"].map(silent).into(), ..Default::default() };
 
-        let mut result = Survey::default();
-        survey(&mut result, &masters, &list_with_suspect(), &BTreeSet::new());
+        let machines =
+            Machines { masters: &masters, agents: &list_with_suspect(), drained: &BTreeSet::new() };
+
+        let result = Survey::of(&Facts { machines: Some(machines), ..Facts::default() });
+
         assert_eq!(result.faulty_keys(), ["machine/b", "machine/m"]);
+        let Verdict::Faulty { note, .. } = result.verdict("machine/b") else { unreachable!() };
+        assert!(format!("{note:?}").contains("the master on b does not answer"), "{note:?}");
     }
 
     #[test]

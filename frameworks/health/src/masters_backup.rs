@@ -5,15 +5,27 @@ use mezzo_apps_model::masters_backup::MastersBackup;
 use mezzo_journal::Subject;
 use mezzo_text::age;
 
-use crate::{Check, Finding, Survey};
+use crate::{Check, Facts, Finding};
 
-pub const CHECK: Check = Check("state");
+const CHECK: Check = Check("state");
 
 const TIMER_REMEDY: &str = "on a master, run `mezzo backup masters run`, and check `systemctl \
                             status mezzo-backup.timer`";
 
+/// A backup that fails or is overdue is a problem. A cluster without backups only gets advice.
+pub(crate) fn check(facts: &Facts<'_>) -> Option<Vec<Finding>> {
+    let backup = facts.masters_backup?;
+    let finding = finding(backup, facts.now);
+    if backup.is_none() {
+        return Some(vec![finding]);
+    }
+
+    let subject = Subject::cluster("masters");
+    Some(vec![finding.into_problem("masters-backup/age", subject, "mezzo status")])
+}
+
 /// Judges the attempts that the timer has reported. Only an overdue backup is an error.
-pub fn finding(backup: Option<&MastersBackup>, now: Timestamp) -> Finding {
+fn finding(backup: Option<&MastersBackup>, now: Timestamp) -> Finding {
     let Some(backup) = backup else {
         return CHECK.warning(
             "the masters' state has no backup",
@@ -35,15 +47,6 @@ pub fn finding(backup: Option<&MastersBackup>, now: Timestamp) -> Finding {
             problem,
         ),
         None => CHECK.ok(format!("the masters' state is backed up; {last}")),
-    }
-}
-
-/// Records a backup that fails or is overdue.
-pub fn survey(survey: &mut Survey, backup: Option<&MastersBackup>, now: Timestamp) {
-    survey.pass("masters-backup", "a backup has succeeded, or is no longer scheduled");
-    if backup.is_some() {
-        let subject = Subject::cluster("masters");
-        survey.add("masters-backup/age", subject, finding(backup, now), "mezzo status");
     }
 }
 

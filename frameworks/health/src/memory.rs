@@ -13,31 +13,42 @@ use mezzo_types::ProblemKind;
 use tokio::time::timeout;
 
 use crate::volumes::AGENT_TIMEOUT;
-use crate::{Check, Conditions, Finding};
+use crate::{Check, Conditions, Facts, Finding};
 
 /// Maximum numbers of called agents, and of named tasks per agent. They keep the report on one
 /// screen.
 const AGENTS_MAX: usize = 3;
 const TASKS_MAX: usize = 3;
 
-pub async fn findings(
+/// An agent that is short of memory, and its tasks.
+pub struct ShortAgent {
+    name: String,
+    tasks: Vec<TaskStatistics>,
+}
+
+pub async fn fetch(
     master: &Master,
     list: &GetAgents,
     conditions: &Conditions<'_>,
-) -> Vec<Finding> {
+) -> Vec<ShortAgent> {
     let is_short = |agent: &&Agent| {
         let problems = conditions.problems(&agent.agent_info);
         problems.iter().any(|(kind, _)| *kind == ProblemKind::Memory)
     };
     let agents = list.agents.iter().filter(is_short).take(AGENTS_MAX);
-    join_all(agents.map(|agent| fetch(master, agent))).await.into_iter().flatten().collect()
+    join_all(agents.map(|agent| ask(master, agent))).await.into_iter().flatten().collect()
 }
 
 /// Returns `None` for a silent agent, whose shortage is reported with its other problems.
-async fn fetch(master: &Master, agent: &Agent) -> Option<Finding> {
+async fn ask(master: &Master, agent: &Agent) -> Option<ShortAgent> {
     let call = async { master.agent(agent).await.ok()?.statistics(None).await.ok() };
     let response = timeout(AGENT_TIMEOUT, call).await.ok()??;
-    finding(crate::agents::name_of(&agent.agent_info), &response.tasks)
+    let name = crate::agents::name_of(&agent.agent_info).to_owned();
+    Some(ShortAgent { name, tasks: response.tasks })
+}
+
+pub(crate) fn check(facts: &Facts<'_>) -> Option<Vec<Finding>> {
+    Some(facts.short_agents.iter().filter_map(|agent| finding(&agent.name, &agent.tasks)).collect())
 }
 
 fn finding(host: &str, tasks: &[TaskStatistics]) -> Option<Finding> {

@@ -1,7 +1,7 @@
 //! Summarizes the problems that agents report about their machines.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use mezzo_journal::Subject;
 use mezzo_sdk::v1::AgentInfo;
@@ -9,57 +9,63 @@ use mezzo_sdk::v1::master::response::GetAgents;
 use mezzo_types::ProblemKind;
 
 use crate::agents::name_of;
-use crate::{Check, Conditions, Finding, Survey};
+use crate::{Check, Conditions, Finding};
 
 /// Maximum numbers of described problems, and of named hosts per problem. They keep the report on
 /// one screen.
 const PROBLEMS_MAX: usize = 5;
 const HOSTS_MAX: usize = 3;
 
-/// Returns a warning for each problem, the most widespread first.
-pub(crate) fn findings(list: &GetAgents, conditions: &Conditions<'_>) -> Vec<Finding> {
-    let mut hosts: BTreeMap<_, Vec<&str>> = BTreeMap::new();
+/// Returns a warning for each problem, the most widespread first. The last report of an agent on
+/// one of the `missing_hosts` begins no problem.
+pub(crate) fn findings(
+    list: &GetAgents,
+    conditions: &Conditions<'_>,
+    missing_hosts: &BTreeSet<&str>,
+) -> Vec<Finding> {
+    let mut agents: BTreeMap<_, Vec<&AgentInfo>> = BTreeMap::new();
     for info in list.agents.iter().map(|agent| &agent.agent_info) {
         for (kind, message) in conditions.problems(info).iter() {
-            hosts.entry((kind.clone(), message.to_owned())).or_default().push(name_of(info));
+            agents.entry((kind.clone(), message.to_owned())).or_default().push(info);
         }
     }
-    let mut problems = Vec::from_iter(hosts);
-    problems.sort_by_key(|(_, hosts)| Reverse(hosts.len()));
+    let mut problems = Vec::from_iter(agents);
+    problems.sort_by_key(|(_, agents)| Reverse(agents.len()));
 
-    let described = problems.iter().take(PROBLEMS_MAX);
-    let mut findings =
-        Vec::from_iter(described.map(|((kind, message), hosts)| warning(kind, message, hosts)));
-    if problems.len() > PROBLEMS_MAX {
-        findings.push(Check("problems").warning(
+    let mut findings = Vec::new();
+    for ((kind, message), agents) in &problems {
+        let names = Vec::from_iter(agents.iter().map(|info| name_of(info)));
+        let answering = agents.iter().filter(|info| !missing_hosts.contains(&*info.hostname));
+        let parts = answering.filter_map(|info| problem_of(info, kind, message));
+        findings.push(warning(kind, message, &names).standing_for(parts));
+    }
+
+    if findings.len() > PROBLEMS_MAX {
+        let rest = findings.split_off(PROBLEMS_MAX);
+        let summary = Check("problems").warning(
             format!("only {PROBLEMS_MAX} of {} problems of agents are shown", problems.len()),
             "`mezzo agents --output json` shows all problems",
-        ));
+        );
+        findings.push(summary.standing_for(rest));
     }
     findings
 }
 
-/// Records the problems of an agent that answers.
-pub(crate) fn survey(survey: &mut Survey, info: &AgentInfo, conditions: &Conditions<'_>) {
-    let host = &info.hostname;
+fn problem_of(info: &AgentInfo, kind: &ProblemKind, message: &str) -> Option<Finding> {
+    let part = match kind {
+        ProblemKind::Disk | ProblemKind::FullDisk => "disk".to_owned(),
+        ProblemKind::Network(name) | ProblemKind::DegradedNetwork(name) => {
+            format!("network/{name}")
+        }
+        ProblemKind::Memory => "memory".to_owned(),
+        // The author of a failed build has its error, and may only have made a mistake.
+        ProblemKind::UnprotectedPorts | ProblemKind::NoRoom => return None,
+    };
+
     let machine = name_of(info);
-    for (kind, message) in conditions.problems(info).iter() {
-        let key = match kind {
-            ProblemKind::Disk | ProblemKind::FullDisk => format!("agent/{host}/disk"),
-            ProblemKind::Network(name) | ProblemKind::DegradedNetwork(name) => {
-                format!("agent/{host}/network/{name}")
-            }
-            ProblemKind::Memory => format!("agent/{host}/memory"),
-            // The author of a failed build has its error, and may only have made a mistake.
-            ProblemKind::UnprotectedPorts | ProblemKind::NoRoom => continue,
-        };
-        survey.add(
-            &key,
-            Subject::cluster(machine),
-            warning(kind, message, &[machine]),
-            "mezzo agents",
-        );
-    }
+    let key = format!("agent/{}/{part}", info.hostname);
+    let finding = warning(kind, message, &[machine]);
+    Some(finding.into_problem(&key, Subject::cluster(machine), "mezzo agents"))
 }
 
 fn warning(kind: &ProblemKind, message: &str, hosts: &[&str]) -> Finding {
@@ -105,7 +111,7 @@ mod tests {
     fn agents_with_the_same_problem_share_one_warning() {
         let conditions = vec![broken_bridge("a"), broken_bridge("b")];
         let list = GetAgents { conditions, ..list_with_suspect() };
-        let report = json!(findings(&list, &Conditions::new(&list)));
+        let report = json!(findings(&list, &Conditions::new(&list), &BTreeSet::new()));
         assert!(
             report[0]["message"].to_string().contains("'bridge' is broken on a, b,"),
             "{report}"

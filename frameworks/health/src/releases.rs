@@ -4,12 +4,17 @@ use mezzo_sdk::v1::master::ListMastersResponse;
 use mezzo_sdk::v1::master::response::GetAgents;
 
 use crate::agents::name_of;
-use crate::{Check, Finding, Tally};
+use crate::{Check, Facts, Finding, Tally};
 
 const DIFFERENT: &str = "with another or an unknown release";
 
+pub(crate) fn check(facts: &Facts<'_>) -> Option<Vec<Finding>> {
+    let machines = facts.machines?;
+    Some(Vec::from_iter(finding(machines.masters, machines.agents)))
+}
+
 /// Warns of the masters and agents that do not report the leader's release.
-pub fn finding(masters: &ListMastersResponse, agents: &GetAgents) -> Option<Finding> {
+fn finding(masters: &ListMastersResponse, agents: &GetAgents) -> Option<Finding> {
     // A master's release is empty until the master has announced it.
     let masters = masters.masters.iter().filter(|master| !master.release.is_empty());
     let release = &masters.clone().find(|master| master.leads)?.release;

@@ -7,11 +7,19 @@ use mezzo_apps_model::routing::RouterStatus;
 use mezzo_enrollment::{Client, EnrollmentError, Holder};
 use mezzo_journal::{Kind, Note, Subject};
 
-use crate::{Check, Finding, Survey};
+use crate::{Check, Facts, Finding};
 
 pub const CHECK: Check = Check("routers");
 
 const OVERLOAD_REMEDY: &str = "repair a slow app, add routers, or raise their --max-connections";
+
+#[derive(Clone, Copy)]
+pub struct Routers<'a> {
+    /// The routers that the scheduler knows.
+    pub listed: &'a [RouterStatus],
+    /// The names of all separate routers. Without them, an unlisted router may be lost or removed.
+    pub expected: Option<&'a [String]>,
+}
 
 /// Returns the names of the machines that have joined with a router.
 pub async fn joined(client: &Client) -> Result<Vec<String>, EnrollmentError> {
@@ -22,7 +30,7 @@ pub async fn joined(client: &Client) -> Result<Vec<String>, EnrollmentError> {
 
 /// The scheduler does not know the routers that were stopped, or that never reached it. `joined`
 /// includes them.
-pub fn finding(routers: &[RouterStatus], joined: usize) -> Finding {
+fn summarize(routers: &[RouterStatus], joined: usize) -> Finding {
     let is_complete = joined > 0 && has_all(routers, joined);
     let mut routers = Vec::from_iter(routers);
     if is_complete {
@@ -76,18 +84,16 @@ fn has_all(routers: &[RouterStatus], joined: usize) -> bool {
     routers.iter().filter(|status| status.connected && !status.router.embedded).count() >= joined
 }
 
-/// Records the silent and the faulty routers, unless an absent host is the cause. `expected` has
-/// the names of all separate routers. Without that list, an unlisted router may be lost or removed.
-pub fn survey(
-    survey: &mut Survey,
-    routers: &[RouterStatus],
-    expected: Option<&[String]>,
-    absent_hosts: &BTreeSet<String>,
-) {
+/// A silent or faulty router is a problem, unless an absent host is the cause.
+pub(crate) fn check(facts: &Facts<'_>) -> Option<Vec<Finding>> {
+    let Routers { listed: routers, expected } = facts.routers?;
+    let absent_hosts = facts.machines?.absent_hosts();
+    let mut finding = summarize(routers, expected.map_or(0, <[String]>::len));
+
     let silent = routers.iter().filter(|status| !status.connected);
     let mut missing = BTreeSet::from_iter(silent.map(|status| &status.router.name));
     if let Some(expected) = expected {
-        survey.pass("router", "the router is no longer listed, or no app has a route");
+        finding.pass("router", "the router is no longer listed, or no app has a route");
         missing.clear();
         if !has_all(routers, expected.len()) {
             missing.extend(expected);
@@ -100,23 +106,24 @@ pub fn survey(
     for status in routers.iter().filter(|status| status.connected) {
         let name = &status.router.name;
         missing.remove(name);
-        survey.pass(format!("router/{name}"), "the router works again");
-        if let Some(fault) = gravest_fault(status.clone(), absent_hosts) {
-            survey.fail(format!("router/{name}/faulty"), note(name, fault));
+        finding.pass(format!("router/{name}"), "the router works again");
+        if let Some(fault) = gravest_fault(status.clone(), &absent_hosts) {
+            finding.fail(format!("router/{name}/faulty"), note(name, fault));
         }
     }
 
     for name in missing {
-        survey.skip(format!("router/{name}"));
-        if !absent_hosts.contains(name) {
+        finding.skip(format!("router/{name}"));
+        if !absent_hosts.contains(name.as_str()) {
             let summary = format!("the router {name} does not answer; run `mezzo doctor` there");
-            survey.fail(format!("router/{name}/silent"), note(name, summary));
+            finding.fail(format!("router/{name}/silent"), note(name, summary));
         }
     }
+    Some(vec![finding])
 }
 
-fn gravest_fault(mut status: RouterStatus, absent_hosts: &BTreeSet<String>) -> Option<String> {
-    status.broken_paths.retain(|path| !absent_hosts.contains(&path.host));
+fn gravest_fault(mut status: RouterStatus, absent_hosts: &BTreeSet<&str>) -> Option<String> {
+    status.broken_paths.retain(|path| !absent_hosts.contains(path.host.as_str()));
     if let Some(PathSummary { message, remedy, .. }) = gravest_broken_path(&[&status]) {
         return Some(format!("{message}; {remedy}"));
     }
@@ -151,21 +158,27 @@ fn gravest_broken_path(routers: &[&RouterStatus]) -> Option<PathSummary> {
 
 #[cfg(test)]
 mod tests {
+    use mezzo_sdk::v1::master::{ListMastersResponse, MasterStatus};
+
     use super::*;
-    use crate::Level;
+    use crate::machines::Machines;
     use crate::survey::Verdict;
+    use crate::{Level, Survey};
 
     #[test]
     fn unlisted_router_is_lost_while_its_machine_is_a_member() {
         let check = |expected: Option<&[String]>, absent_host: &str| {
-            let mut result = Survey::default();
-            survey(&mut result, &[], expected, &BTreeSet::from([absent_host.to_owned()]));
-            result
+            let silent = MasterStatus { address: absent_host.to_owned(), ..Default::default() };
+            let masters = &ListMastersResponse { masters: vec![silent], ..Default::default() };
+            let machines =
+                Machines { masters, agents: &Default::default(), drained: &BTreeSet::new() };
+            let routers = Some(Routers { listed: &[], expected });
+            Survey::of(&Facts { machines: Some(machines), routers, ..Facts::default() })
         };
         let key = "router/r/silent";
         let members = ["r".to_owned()];
 
-        assert_eq!(check(Some(&members), "other").faulty_keys(), [key]);
+        assert_eq!(check(Some(&members), "other").faulty_keys(), ["machine/other", key]);
         assert_eq!(check(Some(&members), "r").verdict(key), &Verdict::Unknown);
         assert_eq!(check(None, "other").verdict(key), &Verdict::Unknown);
         assert!(matches!(check(Some(&[]), "other").verdict(key), Verdict::Healthy(_)));
@@ -180,8 +193,8 @@ mod tests {
             broken_paths: Vec::new(),
             overloads: Vec::new(),
         });
-        assert!(matches!(finding(&routers, 1).level, Level::Ok));
-        assert!(matches!(finding(&routers, 0).level, Level::Warning));
+        assert!(matches!(summarize(&routers, 1).level, Level::Ok));
+        assert!(matches!(summarize(&routers, 0).level, Level::Warning));
     }
 
     #[test]
@@ -194,7 +207,7 @@ mod tests {
             overloads: serde_json::from_str(r#"[{"message": "is full"}]"#).unwrap(),
         });
 
-        let finding = serde_json::to_string(&finding(&routers, 2)).unwrap();
+        let finding = serde_json::to_string(&summarize(&routers, 2)).unwrap();
         for text in ["is full", "check the router", "--max-connections"] {
             assert!(finding.contains(text), "{finding}");
         }
@@ -209,7 +222,7 @@ mod tests {
             broken_paths: Vec::new(),
             overloads: Vec::new(),
         }];
-        assert!(matches!(finding(&routers, 1).level, Level::Ok));
-        assert!(matches!(finding(&routers, 2).level, Level::Warning));
+        assert!(matches!(summarize(&routers, 1).level, Level::Ok));
+        assert!(matches!(summarize(&routers, 2).level, Level::Warning));
     }
 }

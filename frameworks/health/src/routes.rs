@@ -4,9 +4,9 @@ use mezzo_apps_model::routing::{Counts, TrafficHistory};
 use mezzo_apps_model::{App, RouteKey, subject_of};
 use mezzo_journal::{Entry, Journal, Kind, Note};
 
-use crate::{Check, Survey, debounce};
+use crate::{Check, Facts, Finding, debounce, join_problems};
 
-pub const CHECK: Check = Check("routes");
+const CHECK: Check = Check("routes");
 
 /// Time for which most requests must fail, and the minimum number of requests in that time.
 const FAILURE_SECS: u64 = 60;
@@ -63,22 +63,37 @@ impl RouteHealth {
     }
 }
 
-/// Records one problem for each app with a failing route. Apps that are not listed are healthy.
-pub fn survey<'a>(survey: &mut Survey, apps: impl IntoIterator<Item = (&'a App, RouteHealth)>) {
-    survey.pass("route", "the route is no longer checked");
+/// Finds one problem for each app with a failing route.
+pub(crate) fn check(facts: &Facts<'_>) -> Option<Vec<Finding>> {
+    let apps = facts.routes?;
+    let failing = Vec::from_iter(apps.iter().filter_map(|(app, health)| match health {
+        RouteHealth::Failing(summary) => Some((&app.id, summary)),
+        RouteHealth::Unclear | RouteHealth::Working => None,
+    }));
+
+    let parts = failing.iter().map(|(id, summary)| format!("{id}: {summary}"));
+    let mut finding = match join_problems(parts.collect()).zip(failing.first()) {
+        Some((message, (first, _))) => {
+            CHECK.error(message, format!("see `mezzo app logs {first}` and `mezzo routes`"))
+        }
+        None if apps.is_empty() => return Some(Vec::new()),
+        None => CHECK.ok("no route is failing"),
+    };
+
     for (app, health) in apps {
         match health {
             RouteHealth::Failing(summary) => {
                 let note = Note::new(subject_of(app), Kind::Finding, summary);
-                survey.fail_at_once(key_of(app), note.hint(format!("mezzo app logs {}", app.id)));
+                finding.fail_at_once(key_of(app), note.hint(format!("mezzo app logs {}", app.id)));
             }
-            RouteHealth::Unclear => survey.skip(key_of(app)),
-            RouteHealth::Working => survey.pass(key_of(app), "the requests no longer fail"),
+            RouteHealth::Unclear => finding.skip(key_of(app)),
+            RouteHealth::Working => finding.pass(key_of(app), "the requests no longer fail"),
         }
     }
+    Some(vec![finding])
 }
 
-/// Returns the problem that [`survey`] has begun for an app, while it is open.
+/// Returns the problem that this check has begun for an app, while it is open.
 pub fn open_problem<'a>(journal: &'a Journal, app: &App) -> Option<&'a Entry> {
     journal.open_problem(&[debounce::KEY_PREFIX, &key_of(app)].concat())
 }

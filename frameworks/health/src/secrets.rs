@@ -1,7 +1,7 @@
 //! Reports the key with which the masters encrypt secrets and the passwords of services, and
 //! missing secrets.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use mezzo_apps_model::{App, referenced_service, role_flag, subject_of};
 use mezzo_journal::{Subject, SubjectKind};
@@ -9,23 +9,42 @@ use mezzo_sdk::v1::secrets::{KeyState, Status};
 use mezzo_sdk::{Master, OperatorError};
 use mezzo_services_core::api::ServiceSecrets;
 
-use crate::{Check, Finding, Survey};
+use crate::listing::first_of;
+use crate::{Check, Facts, Finding};
 
 pub const CHECK: Check = Check("secrets");
 
-/// Returns the state of the key, and the number of visible secrets whose latest version is
-/// unreadable.
-pub async fn fetch(master: &Master) -> Result<(Status, usize), OperatorError> {
+pub struct SecretKey {
+    status: Status,
+    /// The number of visible secrets whose latest version is unreadable.
+    unreadable: usize,
+}
+
+pub async fn fetch(master: &Master) -> Result<SecretKey, OperatorError> {
     let status = master.secrets_status().await?;
     if status.key() != KeyState::Ready {
-        return Ok((status, 0));
+        return Ok(SecretKey { status, unreadable: 0 });
     }
     let secrets = master.list_secrets(None).await?;
     let latest = secrets.iter().filter_map(|secret| secret.versions.last());
-    Ok((status, latest.filter(|version| version.unreadable).count()))
+    Ok(SecretKey { status, unreadable: latest.filter(|version| version.unreadable).count() })
 }
 
-pub fn finding(status: Status, unreadable: usize, has_services: bool) -> Finding {
+pub(crate) fn check_key(facts: &Facts<'_>) -> Option<Vec<Finding>> {
+    let SecretKey { status, unreadable } = facts.secret_key?;
+    let finding = finding(status.clone(), *unreadable, !facts.services.is_empty());
+    Some(vec![finding.into_problem("secrets/key", Subject::cluster("secrets"), "mezzo secret ls")])
+}
+
+pub(crate) fn check_apps(facts: &Facts<'_>) -> Option<Vec<Finding>> {
+    Some(Vec::from_iter(facts.app_secrets?.finding("app-secret")))
+}
+
+pub(crate) fn check_services(facts: &Facts<'_>) -> Option<Vec<Finding>> {
+    Some(Vec::from_iter(facts.service_secrets?.finding("service-secret")))
+}
+
+fn finding(status: Status, unreadable: usize, has_services: bool) -> Finding {
     match status.key() {
         KeyState::Ready if unreadable > 0 => CHECK.warning(
             format!("new tasks cannot get {unreadable} of the secrets, whose key was lost"),
@@ -41,13 +60,6 @@ pub fn finding(status: Status, unreadable: usize, has_services: bool) -> Finding
         }
         KeyState::NotConfigured | KeyState::Unknown => CHECK.skipped(status.problem),
     }
-}
-
-/// Records a wrong or lost key.
-pub fn survey(survey: &mut Survey, status: Status, unreadable: usize) {
-    survey.pass("secrets", "all secrets are readable again");
-    let finding = finding(status, unreadable, false);
-    survey.add("secrets/key", Subject::cluster("secrets"), finding, "mezzo secret ls");
 }
 
 /// Warns of the first app that was deployed with an older password or address of a service. Such an
@@ -79,12 +91,11 @@ pub async fn outdated_reference(master: &Master, apps: &[&App]) -> Option<Findin
 }
 
 /// The versions of secrets that apps or services need, and that are gone.
+#[derive(Default)]
 pub struct MissingVersions {
-    /// The first part of the keys in a survey.
-    root: &'static str,
     warnings: Vec<(Subject, Finding)>,
     /// The names of the apps or services whose secrets could not be looked up.
-    unchecked: Vec<String>,
+    unchecked: BTreeSet<String>,
 }
 
 impl MissingVersions {
@@ -97,7 +108,7 @@ impl MissingVersions {
             }
         }
 
-        let mut missing = Self { root: "app-secret", warnings: Vec::new(), unchecked: Vec::new() };
+        let mut missing = Self::default();
         for (role, users) in roles {
             let references = Vec::from_iter(users.keys().cloned());
             let Ok(found) = master.find_secrets(role, &references).await else {
@@ -122,12 +133,11 @@ impl MissingVersions {
     pub async fn of_services(master: &Master, mut services: Vec<ServiceSecrets>) -> Self {
         services.retain(|service| !service.pinned.is_empty());
 
-        let mut missing =
-            Self { root: "service-secret", warnings: Vec::new(), unchecked: Vec::new() };
+        let mut missing = Self::default();
         for ServiceSecrets { service, role, pinned, .. } in services {
             let names = Vec::from_iter(pinned.values().cloned());
             let Ok(found) = master.find_secrets(&role, &names).await else {
-                missing.unchecked.push(service);
+                missing.unchecked.insert(service);
                 continue;
             };
 
@@ -149,20 +159,24 @@ impl MissingVersions {
         self.warnings.push((subject, CHECK.warning(message, remedy)));
     }
 
-    pub fn first_finding(self) -> Option<Finding> {
-        self.warnings.into_iter().next().map(|(_, finding)| finding)
-    }
+    /// Returns the first warning, with one problem below `root` for each app or service.
+    fn finding(&self, root: &str) -> Option<Finding> {
+        let mut finding = match self.warnings.first() {
+            Some((_, first)) => first.clone(),
+            None if self.unchecked.is_empty() => return None,
+            None => {
+                let names = first_of(self.unchecked.iter().cloned().collect(), ", ");
+                CHECK.skipped(format!("the masters have not shown the secrets of {names}"))
+            }
+        };
 
-    /// Records one problem for each app or service.
-    pub fn survey(self, survey: &mut Survey) {
-        let key_of = |name: &str| format!("{}/{}", self.root, name.trim_start_matches('/'));
-        survey.pass(self.root, "no secret is missing any more");
+        let key_of = |name: &str| format!("{root}/{}", name.trim_start_matches('/'));
         for name in &self.unchecked {
-            survey.skip(key_of(name));
+            finding.skip(key_of(name));
         }
-        for (subject, finding) in self.warnings {
-            survey.add(&key_of(&subject.name), subject, finding, "mezzo secret ls");
-        }
+        Some(finding.standing_for(self.warnings.iter().map(|(subject, warning)| {
+            warning.clone().into_problem(&key_of(&subject.name), subject.clone(), "mezzo secret ls")
+        })))
     }
 }
 

@@ -4,16 +4,20 @@
 use mezzo_services_core::api::{BackupState, BackupStatus, ServiceStatus};
 use mezzo_text::age;
 
-use crate::Finding;
 use crate::backups::{CHECK, State};
 use crate::listing::first_of;
+use crate::{Facts, Finding};
 
 /// The name of a service, and its backups.
 type Entry<'a> = (&'a str, &'a BackupStatus);
 
+pub(crate) fn check(facts: &Facts<'_>) -> Option<Vec<Finding>> {
+    Some(findings(facts.services, facts.now.unix_ms() as f64 / 1e3))
+}
+
 /// Returns one finding for each state that a service has, the worst first. Only failed and overdue
 /// backups are errors. `now` is in Unix seconds.
-pub fn findings(services: &[ServiceStatus], now: f64) -> Vec<Finding> {
+fn findings(services: &[ServiceStatus], now: f64) -> Vec<Finding> {
     let entries =
         services.iter().filter_map(|status| Some((&*status.name, status.backups.as_ref()?)));
     let mut entries = Vec::from_iter(entries);

@@ -1,25 +1,38 @@
 //! Finds a service scheduler that is gone, and so cannot report the problems of services.
 
-use mezzo_journal::{Kind, Note, Subject};
+use mezzo_journal::Subject;
 
-use crate::Survey;
+use crate::{Check, Facts, Finding};
 
+const CHECK: Check = Check("services");
 const KEY: &str = "service-scheduler";
 
-/// Records the outcome of a request to the scheduler. Its connection to the master proves nothing,
-/// because a hung process keeps that connection.
-pub fn survey(survey: &mut Survey, has_answered: bool) {
-    if has_answered {
-        return survey.pass(KEY, "the service scheduler answers again");
-    }
-
-    let summary =
-        "the service scheduler delivers no events; the app scheduler's log names the cause";
-    survey.fail(KEY, Note::new(Subject::cluster(KEY), Kind::Finding, summary).hint("mezzo status"));
+/// The outcome of a request to the scheduler. Its connection to the master proves nothing, because
+/// a hung process keeps that connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Presence {
+    Answers,
+    Silent,
+    /// The cluster has no such scheduler. A lost scheduler stays listed after an election, because
+    /// the masters store their frameworks.
+    Unlisted,
 }
 
-/// Records that the cluster has no such scheduler. A lost scheduler stays listed after an election,
-/// because the masters store their frameworks.
-pub fn survey_unlisted(survey: &mut Survey) {
-    survey.pass(KEY, "the service scheduler was removed");
+pub(crate) fn check(facts: &Facts<'_>) -> Option<Vec<Finding>> {
+    let resolution = match facts.service_scheduler? {
+        Presence::Answers => "the service scheduler answers again",
+        Presence::Unlisted => "the service scheduler was removed",
+        Presence::Silent => {
+            let mut finding = CHECK.error(
+                "the service scheduler delivers no events",
+                "the app scheduler's log names the cause",
+            );
+            finding.fail(KEY, finding.note(Subject::cluster(KEY)).hint("mezzo status"));
+            return Some(vec![finding]);
+        }
+    };
+
+    let mut finding = CHECK.ok(resolution);
+    finding.pass(KEY, resolution);
+    Some(vec![finding])
 }

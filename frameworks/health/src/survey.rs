@@ -1,15 +1,20 @@
 //! The verdicts of one run of the checks.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::iter::successors;
 
-use mezzo_journal::{Kind, Note, Subject};
+use mezzo_journal::Note;
 
-use crate::{Finding, Level};
+use crate::Facts;
+use crate::checks::CHECKS;
 
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
-    Faulty(Note),
+    Faulty {
+        note: Note,
+        /// True if the fault needs no delay, because its check has measured the duration.
+        has_lasted: bool,
+    },
     /// The phrase describes the end of an earlier fault.
     Healthy(&'static str),
     /// The check has not run, or another fault explains its result.
@@ -19,55 +24,34 @@ pub(crate) enum Verdict {
 /// Verdicts by key. A key is a path such as `volume/HOST/ID`, without counts, ages or states. Keys
 /// are stored with their problems, so they must not change between releases.
 ///
-/// A key without a verdict has the verdict of its parent. A check therefore passes its whole
-/// subtree, and then names the exceptions. All keys of a check that has not run are unknown.
+/// A key without a verdict has the verdict of its parent. A check that runs passes its whole
+/// subtree, and its findings name the exceptions. All keys of a check that has not run are unknown.
 #[derive(Debug, Default)]
 pub struct Survey {
     verdicts: BTreeMap<String, Verdict>,
-    /// The keys of the faults whose checks know that they have lasted long enough.
-    lasting: BTreeSet<String>,
 }
 
 impl Survey {
-    pub(crate) fn pass(&mut self, key: impl Into<String>, resolution: &'static str) {
-        self.verdicts.insert(key.into(), Verdict::Healthy(resolution));
+    /// Runs all checks whose facts are known.
+    pub fn of(facts: &Facts<'_>) -> Survey {
+        let mut survey = Survey::default();
+        for (run, endings) in CHECKS {
+            let Some(findings) = run(facts) else { continue };
+            for (root, resolution) in *endings {
+                survey.insert((*root).to_owned(), Verdict::Healthy(resolution));
+            }
+            for (key, verdict) in findings.into_iter().flat_map(|finding| finding.verdicts) {
+                survey.insert(key, verdict);
+            }
+        }
+        survey
     }
 
-    pub(crate) fn fail(&mut self, key: impl Into<String>, note: Note) {
-        self.verdicts.insert(key.into(), Verdict::Faulty(note));
-    }
-
-    /// Records a fault that needs no delay, because the check has measured its duration.
-    pub(crate) fn fail_at_once(&mut self, key: String, note: Note) {
-        self.lasting.insert(key.clone());
-        self.fail(key, note);
-    }
-
-    pub(crate) fn has_lasted(&self, key: &str) -> bool {
-        self.lasting.contains(key)
-    }
-
-    /// Makes a key unknown, unless the key has a verdict of its own.
-    pub(crate) fn skip(&mut self, key: impl Into<String>) {
-        self.verdicts.entry(key.into()).or_insert(Verdict::Unknown);
-    }
-
-    /// Records a finding. A warning that becomes an error is a second problem, and both last until
-    /// the check passes.
-    pub(crate) fn add(&mut self, key: &str, subject: Subject, finding: Finding, command: &str) {
-        let level = match finding.level {
-            Level::Ok => return,
-            Level::Skipped => return self.skip(key),
-            Level::Warning => "warning",
-            Level::Error => "error",
-        };
-
-        let summary = format!("{}; {}", finding.message, finding.remedy.unwrap_or_default());
-        self.skip(key);
-        self.fail(
-            format!("{key}/{level}"),
-            Note::new(subject, Kind::Finding, summary).hint(command),
-        );
+    /// A later verdict replaces an earlier verdict, unless it is unknown.
+    pub(crate) fn insert(&mut self, key: String, verdict: Verdict) {
+        if verdict != Verdict::Unknown || !self.verdicts.contains_key(&key) {
+            self.verdicts.insert(key, verdict);
+        }
     }
 
     pub(crate) fn verdict(&self, key: &str) -> &Verdict {
@@ -75,15 +59,13 @@ impl Survey {
         ancestors.find_map(|key| self.verdicts.get(key)).unwrap_or(&Verdict::Unknown)
     }
 
-    pub(crate) fn faults(&self) -> impl Iterator<Item = (&str, &Note)> {
-        self.verdicts.iter().filter_map(|(key, verdict)| match verdict {
-            Verdict::Faulty(note) => Some((key.as_str(), note)),
-            _ => None,
-        })
+    pub(crate) fn verdicts(&self) -> impl Iterator<Item = (&str, &Verdict)> {
+        self.verdicts.iter().map(|(key, verdict)| (key.as_str(), verdict))
     }
 
     #[cfg(test)]
     pub(crate) fn faulty_keys(&self) -> Vec<&str> {
-        self.faults().map(|(key, _)| key).collect()
+        let faults = self.verdicts().filter(|(_, own)| matches!(own, Verdict::Faulty { .. }));
+        faults.map(|(key, _)| key).collect()
     }
 }

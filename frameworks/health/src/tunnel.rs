@@ -7,9 +7,9 @@ use mezzo_sdk::v1::master::broken_path::Fault;
 use mezzo_sdk::v1::master::{BrokenPath, GetNetworkRequest, GetNetworkResponse};
 use mezzo_sdk::{Master, OperatorError};
 
-use crate::{Check, Finding, Survey};
+use crate::{Check, Facts, Finding};
 
-const CHECK: Check = Check("tunnel");
+pub const CHECK: Check = Check("tunnel");
 
 pub const MTU_REMEDY: &str = "lower the MTU of the interface that has the agent's address to the MTU of the path \
      (`ip link set INTERFACE mtu BYTES`); the tunnels of all machines follow";
@@ -63,10 +63,6 @@ impl BrokenPaths {
         Self { fault, problem, paths: BTreeSet::new(), remedy }
     }
 
-    fn finding(&self) -> Finding {
-        CHECK.error(self.message(), &self.remedy)
-    }
-
     /// Returns a sentence that names the first paths.
     pub fn message(&self) -> String {
         let named = Vec::from_iter(self.paths.iter().take(NAMED_MAX).map(String::as_str));
@@ -81,20 +77,14 @@ pub async fn fetch(master: &Master) -> Result<Vec<BrokenPaths>, OperatorError> {
     Ok(BrokenPaths::of(&master.cluster_network(request).await?))
 }
 
-pub async fn findings(master: &Master) -> Vec<Finding> {
-    match fetch(master).await {
-        Ok(groups) => groups.iter().map(BrokenPaths::finding).collect(),
-        Err(error) => vec![CHECK.skipped(error.to_string())],
-    }
-}
-
-/// Records one problem for each kind of fault, because one firewall can break thousands of paths.
-pub fn survey(survey: &mut Survey, groups: &[BrokenPaths]) {
-    survey.pass("tunnel", "no agent reports this fault any more");
-    for paths in groups {
+/// Finds one problem for each kind of fault, because one firewall can break thousands of paths.
+pub(crate) fn check(facts: &Facts<'_>) -> Option<Vec<Finding>> {
+    let findings = facts.broken_paths?.iter().map(|paths| {
         let key = format!("tunnel/{}", paths.fault.as_str_name());
-        survey.add(&key, Subject::cluster("tunnel"), paths.finding(), "mezzo cluster network");
-    }
+        let finding = CHECK.error(paths.message(), &paths.remedy);
+        finding.into_problem(&key, Subject::cluster("tunnel"), "mezzo cluster network")
+    });
+    Some(findings.collect())
 }
 
 #[cfg(test)]

@@ -3,14 +3,18 @@
 use mezzo_apps_model::{ProjectMount, UnkeptVolumes, VolumeAudit};
 
 use crate::listing::first_of;
-use crate::{Check, Finding};
+use crate::{Check, Facts, Finding};
 
 const CHECK: Check = Check("image-volumes");
 
 /// Number of apps that get their own commands. One further finding names all other apps.
 const DESCRIBED_MAX: usize = 3;
 
-pub fn findings(audit: &VolumeAudit) -> Vec<Finding> {
+pub(crate) fn check(facts: &Facts<'_>) -> Option<Vec<Finding>> {
+    facts.volume_audit.map(findings)
+}
+
+fn findings(audit: &VolumeAudit) -> Vec<Finding> {
     let (described, others) = audit.unkept.split_at(audit.unkept.len().min(DESCRIBED_MAX));
     let mut findings = Vec::from_iter(described.iter().map(|unkept| {
         let UnkeptVolumes { app, paths, .. } = unkept;

@@ -24,7 +24,7 @@ use tokio::time::{sleep, timeout};
 use crate::agents::name_of;
 use crate::machines::missing_agents;
 use crate::project_volume::ProjectVolume;
-use crate::{Check, Conditions, Finding, Owner, Survey, Tally};
+use crate::{Check, Conditions, Facts, Finding, Owner, Tally};
 
 const CHECK: Check = Check("volumes");
 const WARNING_PERCENT: f64 = 85.0;
@@ -90,21 +90,38 @@ impl Volume {
             || self.project.as_ref().is_some_and(ProjectVolume::is_refused)
     }
 
-    /// A refused growth is one problem, and a volume that then fills up is a second problem.
-    fn survey_project(&self, project: &ProjectVolume, survey: &mut Survey) {
-        let key = key(&self.host, &self.role, &self.id);
-        if self.used_percent() > RELIEF_PERCENT {
-            survey.skip(&key);
-        }
-        if !self.deserves_warning() {
-            return;
+    fn key(&self) -> String {
+        key(&self.host, &self.role, &self.id)
+    }
+
+    /// Returns the warning about a volume that deserves one. It is a problem of the volume's
+    /// project, app or service.
+    fn finding(&self, volumes: Volumes<'_>) -> Finding {
+        if let Some(project) = &self.project {
+            let message = project.message(&self.machine, self.used_bytes);
+            let mut finding = CHECK.warning(message, project.remedy());
+
+            // A refused growth is one problem, and a volume that then fills up is a second problem.
+            let suffix = if self.used_percent() > WARNING_PERCENT { "" } else { "/growth" };
+            let note = finding.note(project.subject()).hint(project.list_command());
+            finding.fail(self.key() + suffix, note);
+            return finding;
         }
 
-        let key = if self.used_percent() > WARNING_PERCENT { key } else { format!("{key}/growth") };
-        let summary =
-            format!("{}; {}", project.message(&self.machine, self.used_bytes), project.remedy());
-        let note = Note::new(project.subject(), Kind::Finding, summary);
-        survey.fail(key, note.hint(project.list_command()));
+        let owner = (volumes.find_owner)(self).unwrap_or(Owner::Unknown);
+        let mut finding = self.warning(&owner);
+        if let Some(subject) = owner.subject(self)
+            && !volumes.journal.is_some_and(|journal| self.is_named_in(journal, &subject))
+        {
+            finding.fail(self.key(), self.note(&owner, subject));
+        }
+        finding
+    }
+
+    /// Returns whether a problem about the volume must not end yet.
+    fn keeps_problem(&self, volumes: Volumes<'_>) -> bool {
+        let may_have_owner = || (volumes.find_owner)(self) != Some(Owner::Unknown);
+        self.used_percent() > RELIEF_PERCENT && (self.project.is_some() || may_have_owner())
     }
 
     fn used_percent(&self) -> f64 {
@@ -112,11 +129,6 @@ impl Volume {
     }
 
     fn warning(&self, owner: &Owner) -> Finding {
-        if let Some(project) = &self.project {
-            return CHECK
-                .warning(project.message(&self.machine, self.used_bytes), project.remedy());
-        }
-
         let message = format!(
             "{} on {} is {:.0}% full: {} of {}",
             owner.describe(self),
@@ -133,12 +145,13 @@ impl Volume {
     }
 
     fn note(&self, owner: &Owner, subject: Subject) -> Note {
-        let Finding { message, remedy, .. } = self.warning(owner);
-        let (summary, command) = match owner.growth_command(self.advised_size_mb()) {
-            Some(command) if !self.is_mount_disk => (message, command),
-            _ => (format!("{message}; {}", remedy.unwrap_or_default()), "mezzo volumes".to_owned()),
-        };
-        Note::new(subject, Kind::Finding, summary).hint(command)
+        let warning = self.warning(owner);
+        match owner.growth_command(self.advised_size_mb()) {
+            Some(command) if !self.is_mount_disk => {
+                Note::new(subject, Kind::Finding, warning.message).hint(command)
+            }
+            _ => warning.note(subject).hint("mezzo volumes"),
+        }
     }
 
     /// Returns whether a problem of the owner already names this volume, as it does when the agent
@@ -226,7 +239,7 @@ impl Usage {
             listed.map(|volume| (key(&volume.host, &volume.role, &volume.id), volume)),
         );
         for volume in &mut self.volumes {
-            let listed = by_key.remove(&key(&volume.host, &volume.role, &volume.id));
+            let listed = by_key.remove(&volume.key());
             volume.project = listed.map(ProjectVolume);
         }
     }
@@ -239,77 +252,52 @@ impl Usage {
     pub fn full(&self) -> impl Iterator<Item = &Volume> {
         self.volumes.iter().filter(|volume| volume.deserves_warning())
     }
+}
 
-    /// Returns a problem for each full volume of a project, an app or a service. `find_owner`
-    /// returns `None` if a scheduler has not answered.
-    pub fn survey(
-        &self,
-        find_owner: impl Fn(&Volume) -> Option<Owner>,
-        journal: &Journal,
-    ) -> Survey {
-        let mut survey = Survey::default();
-        survey.pass("volume", "the volume has room again, or is no longer used");
-        for key in &self.unknown_keys {
-            survey.skip(key);
-        }
+/// The measured volumes, and the way to their owners.
+#[derive(Clone, Copy)]
+pub struct Volumes<'a> {
+    pub usage: &'a Usage,
+    /// Returns `None` if a scheduler has not answered.
+    pub find_owner: &'a dyn Fn(&Volume) -> Option<Owner>,
+    /// A volume that an open problem already names begins no second problem.
+    pub journal: Option<&'a Journal>,
+}
 
-        for volume in &self.volumes {
-            if let Some(project) = &volume.project {
-                volume.survey_project(project, &mut survey);
-                continue;
-            }
-            if volume.used_percent() <= RELIEF_PERCENT {
-                continue;
-            }
+/// Returns the warnings, the fullest volume first.
+pub(crate) fn check(facts: &Facts<'_>) -> Option<Vec<Finding>> {
+    let volumes = facts.volumes?;
+    let usage = volumes.usage;
+    let mut full = Vec::from_iter(usage.full());
+    full.sort_by(|a, b| b.used_percent().total_cmp(&a.used_percent()));
 
-            let key = key(&volume.host, &volume.role, &volume.id);
-            let Some(owner) = find_owner(volume) else {
-                survey.skip(key);
-                continue;
-            };
-            let Some(subject) = owner.subject(volume) else { continue };
-
-            if volume.used_percent() > WARNING_PERCENT && !volume.is_named_in(journal, &subject) {
-                survey.fail(key, volume.note(&owner, subject));
-            } else {
-                survey.skip(key);
-            }
-        }
-        survey
+    let mut findings = Vec::from_iter(full.iter().map(|volume| volume.finding(volumes)));
+    if findings.len() > WARNINGS_MAX {
+        let rest = findings.split_off(WARNINGS_MAX);
+        let message = format!("{} more are short of room", rest.len());
+        let summary = CHECK.warning(message, "`mezzo volumes` shows the usage of all volumes");
+        findings.push(summary.standing_for(rest));
+    }
+    if full.is_empty() && !usage.volumes.is_empty() {
+        let count = usage.volumes.len();
+        findings.push(CHECK.ok(format!("{count} persistent, none above {WARNING_PERCENT}%")));
     }
 
-    /// Returns the warnings, the fullest volume first. Calls `find_owner` only for the volumes that
-    /// the report names.
-    pub fn findings(&self, find_owner: impl Fn(&Volume) -> Owner) -> Vec<Finding> {
-        let mut full = Vec::from_iter(self.full());
-        full.sort_by(|a, b| b.used_percent().total_cmp(&a.used_percent()));
-
-        let mut findings = Vec::new();
-        for volume in full.iter().take(WARNINGS_MAX) {
-            findings.push(volume.warning(&find_owner(volume)));
+    if !usage.silent_hosts.is_empty() {
+        let mut tally = Tally::new(&["silent"]);
+        for host in &usage.silent_hosts {
+            tally.add("silent", host);
         }
-        if full.len() > WARNINGS_MAX {
-            let message = format!("{} more are short of room", full.len() - WARNINGS_MAX);
-            findings.push(CHECK.warning(message, "`mezzo volumes` shows the usage of all volumes"));
-        }
-        if full.is_empty() && !self.volumes.is_empty() {
-            let count = self.volumes.len();
-            findings.push(CHECK.ok(format!("{count} persistent, none above {WARNING_PERCENT}%")));
-        }
-
-        if !self.silent_hosts.is_empty() {
-            let mut tally = Tally::new(&["silent"]);
-            for host in &self.silent_hosts {
-                tally.add("silent", host);
-            }
-            findings.push(CHECK.skipped(format!("the usage on some agents is unknown: {tally}")));
-        }
-
-        if findings.is_empty() {
-            findings.push(CHECK.ok("none"));
-        }
-        findings
+        findings.push(CHECK.skipped(format!("the usage on some agents is unknown: {tally}")));
     }
+
+    let mut last = findings.pop().unwrap_or_else(|| CHECK.ok("none"));
+    let kept = usage.volumes.iter().filter(|volume| volume.keeps_problem(volumes));
+    for key in kept.map(Volume::key).chain(usage.unknown_keys.iter().cloned()) {
+        last.skip(key);
+    }
+    findings.push(last);
+    Some(findings)
 }
 
 fn is_persistent_volume(resource: &Resource) -> bool {
@@ -332,7 +320,15 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::Survey;
     use crate::survey::Verdict;
+
+    impl Usage {
+        fn judged(&self, find_owner: fn(&Volume) -> Option<Owner>, journal: &Journal) -> Survey {
+            let volumes = Volumes { usage: self, find_owner: &find_owner, journal: Some(journal) };
+            Survey::of(&Facts { volumes: Some(volumes), ..Facts::default() })
+        }
+    }
 
     /// Returns a volume of 100 MiB.
     fn volume(id: &str, used_mb: u64) -> Volume {
@@ -351,8 +347,9 @@ mod tests {
     /// Returns each finding as `LEVEL: MESSAGE`.
     fn report(volumes: Vec<Volume>, silent_hosts: &[&str]) -> Vec<String> {
         let silent_hosts = silent_hosts.iter().map(ToString::to_string).collect();
-        let findings =
-            Usage { volumes, silent_hosts, ..Usage::default() }.findings(|_| Owner::Unknown);
+        let usage = &Usage { volumes, silent_hosts, ..Usage::default() };
+        let volumes = Volumes { usage, find_owner: &|_| Some(Owner::Unknown), journal: None };
+        let findings = crate::findings(&Facts { volumes: Some(volumes), ..Facts::default() });
         let line = |finding| {
             let finding = json!(finding);
             format!("{}: {}", finding["level"], finding["message"]).replace('"', "")
@@ -389,6 +386,13 @@ mod tests {
     }
 
     #[test]
+    fn volumes_that_the_report_only_counts_are_problems_too() {
+        let volumes = Vec::from_iter(["a", "b", "c", "d", "e"].map(|id| volume(id, 90)));
+        let survey = Usage { volumes, ..Usage::default() }.judged(pod, &Journal::new("apps"));
+        assert_eq!(survey.faulty_keys().len(), 5);
+    }
+
+    #[test]
     fn outage_covers_only_the_volume_that_it_names() {
         let volumes = vec![volume("db#named", 120), volume("db#other", 120)];
         let subject = pod(&volumes[0]).unwrap().subject(&volumes[0]).unwrap();
@@ -396,7 +400,7 @@ mod tests {
         let mut journal = Journal::new("apps");
         journal.begin(mezzo_types::Now::default(), "outage", note);
 
-        let survey = Usage { volumes, ..Usage::default() }.survey(pod, &journal);
+        let survey = Usage { volumes, ..Usage::default() }.judged(pod, &journal);
         assert_eq!(survey.faulty_keys(), [key("a1", "", "db#other")]);
         assert_eq!(survey.verdict(&key("a1", "", "db#named")), &Verdict::Unknown);
     }
@@ -404,7 +408,7 @@ mod tests {
     #[test]
     fn problem_lasts_down_to_80_percent() {
         let volumes = vec![volume("v", 81), volume("w", 80)];
-        let survey = Usage { volumes, ..Usage::default() }.survey(pod, &Journal::new("apps"));
+        let survey = Usage { volumes, ..Usage::default() }.judged(pod, &Journal::new("apps"));
         assert_eq!(survey.verdict(&key("a1", "", "v")), &Verdict::Unknown);
         assert!(matches!(survey.verdict(&key("a1", "", "w")), Verdict::Healthy(_)));
     }
@@ -413,9 +417,9 @@ mod tests {
     fn problem_ends_with_its_owner_but_not_with_the_scheduler() {
         let usage = Usage { volumes: vec![volume("v", 90)], ..Usage::default() };
         let key = key("a1", "", "v");
-        assert_eq!(usage.survey(|_| None, &Journal::new("apps")).verdict(&key), &Verdict::Unknown);
+        assert_eq!(usage.judged(|_| None, &Journal::new("apps")).verdict(&key), &Verdict::Unknown);
 
-        let ownerless = usage.survey(|_| Some(Owner::Unknown), &Journal::new("apps"));
+        let ownerless = usage.judged(|_| Some(Owner::Unknown), &Journal::new("apps"));
         assert!(matches!(ownerless.verdict(&key), Verdict::Healthy(_)));
     }
 
@@ -442,7 +446,7 @@ mod tests {
     fn refused_growth_is_reported_before_the_volume_is_full() {
         for (used_mb, key) in [(140, "volume/a1//v/growth"), (180, "volume/a1//v")] {
             let usage = growing(used_mb, Some(200.0), Some("no quota"));
-            assert_eq!(usage.survey(|_| None, &Journal::new("apps")).faulty_keys(), [key]);
+            assert_eq!(usage.judged(|_| None, &Journal::new("apps")).faulty_keys(), [key]);
 
             let warning = format!(
                 "warning: the volume 'data' of /shop on a1 uses {used_mb} MiB, and cannot grow \

@@ -2,28 +2,19 @@
 
 use hyper::StatusCode;
 use mezzo_access::SchedulerKind;
-use mezzo_apps_model::api::{AppStatus, Defaults, Held, PREFIX, Volume};
-use mezzo_apps_model::masters_backup::{MastersBackup, PATH as MASTERS_BACKUP_PATH};
-use mezzo_apps_model::routing::RouterStatus;
-use mezzo_apps_model::{App, PathId, SAVE_ANONYMOUS_VOLUMES};
-use mezzo_apps_notifications::api::TARGETS_PATH;
-use mezzo_health::secrets::MissingVersions;
-use mezzo_health::{Check, Finding, Level, Tally, backups, https, notifications, routers, routes};
-use mezzo_sdk::Master;
+use mezzo_apps_model::api::{AppStatus, Held, PREFIX};
+use mezzo_apps_model::{PathId, SAVE_ANONYMOUS_VOLUMES};
+use mezzo_health::{Check, Finding, Level, Tally, join_problems};
 use mezzo_sdk::v1::master::response::GetFrameworks;
 use mezzo_services_core::api::{ServiceState, ServiceStatus};
 use serde::de::DeserializeOwned;
 
-use crate::app::{self, all_volumes, backup_facts, now, readiness};
+use crate::app::{self, readiness};
 use crate::arguments::Global;
 use crate::client::scheduler::{Client, RequestError, candidates};
-use crate::cluster::client;
 use crate::output::findings::{ReportFailure, in_time};
 use crate::output::machines::Machines;
 
-/// Maximum number of apps or services whose problems are listed, which keeps the report on one
-/// screen.
-const PROBLEMS_MAX: usize = 5;
 /// The states of apps that need attention, the most urgent first.
 const APP_FAULTS: [&str; 7] =
     ["down", "degraded", "failed", "held", "paused", "waiting", "unknown"];
@@ -33,12 +24,6 @@ pub(super) struct Summary<T> {
     pub(super) finding: Finding,
     /// The apps or services. Empty if the scheduler has not listed them.
     pub(super) items: Vec<T>,
-}
-
-impl<T> From<Finding> for Summary<T> {
-    fn from(finding: Finding) -> Self {
-        Summary { finding, items: Vec::new() }
-    }
 }
 
 pub(super) async fn apps(global: &Global, frameworks: &GetFrameworks) -> Summary<AppStatus> {
@@ -122,76 +107,6 @@ pub(super) fn stayed_apps(statuses: &[AppStatus]) -> Vec<Finding> {
     findings.collect()
 }
 
-/// Lists the volumes of apps and projects. The check `apps` reports a scheduler that fails.
-pub(super) async fn volumes(global: &Global, frameworks: &GetFrameworks) -> Vec<Volume> {
-    all_volumes(global, frameworks).await.unwrap_or_default()
-}
-
-/// Returns no finding if the scheduler has listed no `volumes`.
-pub(super) async fn backups(global: &Global, volumes: &[Volume]) -> Vec<Finding> {
-    if volumes.is_empty() {
-        return Vec::new();
-    }
-
-    let request = async {
-        let client = Client::new(global, SchedulerKind::APPS, None).await?;
-        Ok(backup_facts::fetch(&client, &PathId::root()).await?)
-    };
-    match in_time("the app scheduler", request).await {
-        Ok(sets) => backups::findings(&sets, now()),
-        Err(failure) => {
-            vec![backups::CHECK.failed(Level::Error, &failure, "see the scheduler's log")]
-        }
-    }
-}
-
-/// Returns `None` if the caller may not see the age, and for `mezzo dev`, which needs no backup.
-/// The finding for apps reports a scheduler that does not answer.
-pub(super) async fn masters_backup(global: &Global, frameworks: &GetFrameworks) -> Option<Finding> {
-    let kind = SchedulerKind::APPS;
-    if candidates(kind, frameworks).is_empty() {
-        return None;
-    }
-
-    let request = async {
-        let client = Client::new(global, kind, None).await?;
-        let backup: Option<MastersBackup> = client.get(MASTERS_BACKUP_PATH).await?;
-        if backup.is_none() && client.get::<Defaults>(&format!("{PREFIX}/defaults")).await?.dev {
-            return Ok(None);
-        }
-        Ok(Some(mezzo_health::masters_backup::finding(backup.as_ref(), now())))
-    };
-    in_time("the app scheduler", request).await.ok()?
-}
-
-/// Returns no finding without built images. The finding for apps reports a scheduler that does not
-/// answer.
-pub(super) async fn images(global: &Global, frameworks: &GetFrameworks) -> Vec<Finding> {
-    let kind = SchedulerKind::APPS;
-    if candidates(kind, frameworks).is_empty() {
-        return Vec::new();
-    }
-
-    let request = async { Ok(Client::new(global, kind, None).await?.image_report().await?) };
-    let report = in_time("the app scheduler", request).await.unwrap_or_default();
-    mezzo_health::images::findings(&report)
-}
-
-/// Names the apps that lose the files in a `VOLUME`. A scheduler of Mezzo 0.3 gives no finding, and
-/// the finding for apps reports a scheduler that does not answer.
-pub(super) async fn unkept_volumes(global: &Global, apps: &[&App]) -> Vec<Finding> {
-    if apps.iter().all(|app| app.image().is_none()) {
-        return Vec::new();
-    }
-
-    let request = async {
-        let client = Client::new(global, SchedulerKind::APPS, None).await?;
-        Ok(client.get(&format!("{PREFIX}/unkept-volumes")).await?)
-    };
-    let audit = in_time("the app scheduler", request).await.unwrap_or_default();
-    mezzo_health::unkept_volumes::findings(&audit)
-}
-
 /// Lists the Compose services whose tasks have outlasted the first file after an upgrade.
 pub(super) fn tasks_before_mounts(statuses: &[AppStatus]) -> Option<Finding> {
     let apps = statuses.iter().filter(|status| status.predates_mounts).map(|status| &status.app);
@@ -247,72 +162,7 @@ fn service_problems(statuses: &[ServiceStatus]) -> Vec<(&str, String)> {
     found
 }
 
-fn join_problems(mut parts: Vec<String>) -> Option<String> {
-    if parts.len() > PROBLEMS_MAX {
-        let omitted = parts.split_off(PROBLEMS_MAX).len();
-        parts.push(format!("{omitted} more"));
-    }
-    (!parts.is_empty()).then(|| parts.join("; "))
-}
-
-/// Returns `None` without routes that use TLS. The finding for apps reports a scheduler that does
-/// not answer.
-pub(super) async fn certificates(global: &Global, frameworks: &GetFrameworks) -> Option<Finding> {
-    let path = format!("{PREFIX}/certificates");
-    let summary =
-        ask(global, frameworks, https::CHECK, SchedulerKind::APPS, &path, https::finding).await;
-    (!summary.items.is_empty()).then_some(summary.finding)
-}
-
-/// Returns `None` if the caller can view no target of notifications.
-pub(super) async fn targets(global: &Global, frameworks: &GetFrameworks) -> Option<Finding> {
-    let check = notifications::CHECK;
-    let kind = SchedulerKind::APPS;
-    let summary = ask(global, frameworks, check, kind, TARGETS_PATH, notifications::finding).await;
-    (!summary.items.is_empty()).then_some(summary.finding)
-}
-
-/// Returns `None` if no app has a route.
-pub(super) async fn routing(
-    global: &Global,
-    frameworks: &GetFrameworks,
-    apps: &[AppStatus],
-) -> Option<Finding> {
-    let check = routers::CHECK;
-    let mut routes = apps.iter().flat_map(|status| &status.routes).peekable();
-    routes.peek()?;
-    if let Some(route) = routes.find(|route| route.failed) {
-        return Some(check.error(format!("no router serves {}", route.url), "see `mezzo routes`"));
-    }
-
-    // Among users, only an administrator can list the machines of a joined cluster.
-    let listing = async { Ok(routers::joined(&client(global)?).await?) };
-    let joined = in_time("the master", listing).await.unwrap_or_default();
-    let summarize = |statuses: &[RouterStatus]| routers::finding(statuses, joined.len());
-    let path = format!("{PREFIX}/routers");
-    Some(ask(global, frameworks, check, SchedulerKind::APPS, &path, summarize).await.finding)
-}
-
-/// Names the routes whose requests fail, although their apps have ready instances.
-pub(super) fn failing_routes(statuses: &[AppStatus]) -> Option<Finding> {
-    let failing = statuses.iter().filter_map(|it| Some((&it.app.id, it.route_warning.as_ref()?)));
-    let (first, _) = failing.clone().next()?;
-    let message = join_problems(failing.map(|(id, warning)| format!("{id}: {warning}")).collect())?;
-    Some(routes::CHECK.error(message, format!("see `mezzo app logs {first}` and `mezzo routes`")))
-}
-
-/// Warns of the first service whose version of a secret is gone.
-pub(super) async fn service_secrets(global: &Global, master: &Master) -> Option<Finding> {
-    let request = async {
-        let client = Client::new(global, SchedulerKind::SERVICES, None).await?;
-        Ok(client.get("/v1/secrets").await?)
-    };
-    let services = in_time("the service scheduler", request).await.ok()?;
-    MissingVersions::of_services(master, services).await.first_finding()
-}
-
-/// Gets `path` from a scheduler, if that scheduler is among the `frameworks`.
-pub(super) async fn ask<T: DeserializeOwned>(
+async fn ask<T: DeserializeOwned>(
     global: &Global,
     frameworks: &GetFrameworks,
     check: Check,
@@ -320,24 +170,36 @@ pub(super) async fn ask<T: DeserializeOwned>(
     path: &str,
     summarize: impl FnOnce(&[T]) -> Finding,
 ) -> Summary<T> {
+    match list(global, frameworks, check, kind, path).await {
+        Ok(items) => Summary { finding: summarize(&items), items },
+        Err(finding) => Summary { finding, items: Vec::new() },
+    }
+}
+
+/// Gets `path` from a scheduler, if that scheduler is among the `frameworks`. The error says why
+/// `check` cannot run.
+pub(super) async fn list<T: DeserializeOwned>(
+    global: &Global,
+    frameworks: &GetFrameworks,
+    check: Check,
+    kind: &'static SchedulerKind,
+    path: &str,
+) -> Result<Vec<T>, Finding> {
     if candidates(kind, frameworks).is_empty() {
-        return check.skipped(format!("no {kind} is registered")).into();
+        return Err(check.skipped(format!("no {kind} is registered")));
     }
 
     let request = async {
         match Client::new(global, kind, None).await?.get(path).await {
             Err(RequestError::Refused(StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN, _)) => {
-                Ok(check.skipped(format!("you may not use the {kind}")).into())
+                Ok(Err(check.skipped(format!("you may not use the {kind}"))))
             }
-            answer => {
-                let items: Vec<T> = answer?;
-                Ok(Summary { finding: summarize(&items), items })
-            }
+            answer => Ok(Ok(answer?)),
         }
     };
-    in_time(&format!("the {kind}"), request).await.unwrap_or_else(|failure| {
-        check.failed(Level::Error, &failure, "run `mezzo doctor` on the scheduler's machine").into()
-    })
+    in_time(&format!("the {kind}"), request).await.map_err(|failure| {
+        check.failed(Level::Error, &failure, "run `mezzo doctor` on the scheduler's machine")
+    })?
 }
 
 #[cfg(test)]

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use mezzo_apps_model::routing::RouterStatus;
-use mezzo_apps_model::{App, PathId};
+use mezzo_apps_model::{App, PathId, subject_of};
+use mezzo_health::https::Certificate;
+use mezzo_health::machines::{self, Machines};
+use mezzo_health::routers::{self, Routers};
 use mezzo_health::secrets::{self, MissingVersions};
-use mezzo_health::{
-    Survey, backups, https, images, machines, masters, notifications, routers, tunnel,
-};
+use mezzo_health::{Facts, Survey, tunnel};
 use mezzo_router_protocol::BrokenPath;
-use mezzo_sdk::Master;
 use mezzo_sdk::v1::master::response::GetAgents;
 use tokio::time::timeout;
 
@@ -43,39 +43,42 @@ impl Checks for ClusterChecks {
         let statuses = fetch(leader.read(router_statuses)).await?;
         let apps = fetch(leader.read(apps_with_secrets)).await?;
 
-        let mut survey = fetch(leader.read(survey_certificates)).await?;
-        let backup = leader.read(|state| (state.masters_backup.get().cloned(), state.now()));
-        let (backup, now) = fetch(backup).await?;
-        mezzo_health::masters_backup::survey(&mut survey, backup.as_ref(), now.into());
-
-        let absent_hosts = machines::survey(&mut survey, &members, agents, &drained);
-        if let Some(metrics) = fetch(master.metrics()).await {
-            masters::survey(&mut survey, &members, &metrics);
-        }
-        if let Some(paths) = fetch(tunnel::fetch(master)).await {
-            tunnel::survey(&mut survey, &paths);
-        }
-
+        let certificates = fetch(leader.read(certificates)).await?;
+        let metrics = fetch(master.metrics()).await;
+        let broken_paths = fetch(tunnel::fetch(master)).await;
         let expected = match &statuses {
             Some(statuses) => self.expected_routers(node, statuses).await,
             None => Some(Vec::new()),
         };
-        let statuses = statuses.unwrap_or_default();
-        routers::survey(&mut survey, &statuses, expected.as_deref(), &absent_hosts);
+        let targets = fetch(leader.read(|state| state.notifier.statuses(|_| true))).await?;
+        let images = fetch(leader.read(State::image_report)).await?;
 
-        let targets = leader.read(|state| state.notifier.statuses(|_| true));
-        notifications::survey(&mut survey, &fetch(targets).await?);
-
-        let sets = leader.read(|state| {
+        let backups = leader.read(|state| {
             let now = state.now();
-            (state.core.set_backups(now, &PathId::root()), now)
+            (state.core.set_backups(now, &PathId::root()), state.masters_backup.get().cloned(), now)
         });
-        let (sets, now) = fetch(sets).await?;
-        backups::survey(&mut survey, &sets, now.into());
-        images::survey(&mut survey, &fetch(leader.read(State::image_report)).await?);
+        let (sets, masters_backup, now) = fetch(backups).await?;
 
-        survey_secrets(&mut survey, master, &apps).await;
-        Some(survey)
+        let secret_key = fetch(secrets::fetch(master)).await;
+        let apps = Vec::from_iter(apps.iter().map(AsRef::as_ref));
+        let app_secrets = timeout(REQUEST_TIMEOUT, MissingVersions::of_apps(master, &apps)).await;
+
+        let listed = statuses.as_deref().unwrap_or_default();
+        Some(Survey::of(&Facts {
+            now: now.into(),
+            machines: Some(Machines { masters: &members, agents, drained: &drained }),
+            metrics: metrics.as_deref(),
+            broken_paths: broken_paths.as_deref(),
+            secret_key: secret_key.as_ref(),
+            app_secrets: app_secrets.as_ref().ok(),
+            routers: Some(Routers { listed, expected: expected.as_deref() }),
+            certificates: Some(&certificates),
+            targets: Some(&targets),
+            images: Some(&images),
+            backups: Some(&sets),
+            masters_backup: Some(masters_backup.as_ref()),
+            ..Facts::default()
+        }))
     }
 }
 
@@ -142,29 +145,19 @@ fn host_name(state: &State, path: &BrokenPath) -> Option<String> {
     Some(instances.find(|instance| instance.agent.ip == Some(ip))?.agent.hostname.clone())
 }
 
-fn survey_certificates(state: &State) -> Survey {
+fn certificates(state: &State) -> Vec<Certificate> {
     let routes = state.core.catalog().all_routes().filter(|(_, route)| route.protocol.uses_tls());
     let apps = BTreeMap::from_iter(routes.map(|(app, route)| (&route.host, &**app)));
-    let statuses = state.certificates.statuses(state.now().into(), |_| true);
-    let owned = statuses.iter().filter_map(|status| Some((*apps.get(&status.host)?, status)));
 
-    let mut survey = Survey::default();
-    https::survey(&mut survey, owned);
-    survey
+    let statuses = state.certificates.statuses(state.now().into(), |_| true);
+    let certificates = statuses.into_iter().map(|status| {
+        let owner = apps.get(&status.host).copied().map(subject_of);
+        Certificate { status, owner }
+    });
+    certificates.collect()
 }
 
 fn apps_with_secrets(state: &State) -> Vec<Arc<App>> {
     let apps = state.core.catalog().apps(&PathId::default());
     apps.filter(|app| !app.secret_versions.is_empty()).cloned().collect()
-}
-
-async fn survey_secrets(survey: &mut Survey, master: &Master, apps: &[Arc<App>]) {
-    if let Some((status, unreadable)) = fetch(secrets::fetch(master)).await {
-        secrets::survey(survey, status, unreadable);
-    }
-
-    let apps: Vec<&App> = apps.iter().map(AsRef::as_ref).collect();
-    if let Ok(missing) = timeout(REQUEST_TIMEOUT, MissingVersions::of_apps(master, &apps)).await {
-        missing.survey(survey);
-    }
 }

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mezzo_apps_model::{App, PathId, RouteKey};
-use mezzo_health::Survey;
 use mezzo_health::routes::{self, RouteHealth};
+use mezzo_health::{Facts, Survey};
 use mezzo_journal::Kind;
 use tokio::time::Instant;
 
@@ -47,9 +47,8 @@ impl Checks for RouteChecks {
             (&**app, best_known.clone())
         });
 
-        let mut survey = Survey::default();
-        routes::survey(&mut survey, verdicts);
-        Some(survey)
+        let routes = Vec::from_iter(verdicts);
+        Some(Survey::of(&Facts { routes: Some(&routes), ..Facts::default() }))
     }
 }
 

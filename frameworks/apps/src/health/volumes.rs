@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use mezzo_apps_core::{DiskReading, Input};
 use mezzo_apps_model::{PathId, api};
-use mezzo_health::volumes::{Usage, Volume};
-use mezzo_health::{Conditions, Owner, Survey};
+use mezzo_health::volumes::{Usage, Volume, Volumes};
+use mezzo_health::{Conditions, Facts, Owner, Survey};
 use mezzo_services_core::api::ServiceStatus;
 
 use super::disks::Disks;
@@ -64,5 +64,6 @@ fn judge(state: &State, usage: &Usage, services: Option<&[ServiceStatus]>) -> Su
         let services = if volume.app_id().is_some() { &[] } else { services? };
         Some(Owner::find(volume, |id| state.core.catalog().app(id).map(AsRef::as_ref), services))
     };
-    usage.survey(find_owner, state.core.journal())
+    let volumes = Volumes { usage, find_owner: &find_owner, journal: Some(state.core.journal()) };
+    Survey::of(&Facts { volumes: Some(volumes), ..Facts::default() })
 }
