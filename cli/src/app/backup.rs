@@ -25,7 +25,7 @@ mod storage;
 use hyper::Method;
 use mezzo_apps_model::BackupMode;
 use mezzo_apps_model::api::PREFIX;
-use mezzo_apps_model::backup::{OperationKind, Phase, StartBackup};
+use mezzo_apps_model::backup::{OperationKind, OperationPhase, StartBackup};
 use serde_json::json;
 
 pub(crate) use self::moves::AgentSets;
@@ -95,8 +95,9 @@ pub(super) async fn run(client: &Client, command: DataCommand) -> Result<(), Fai
         DataCommand::Operations { name } => {
             let mut operations = operations::list(client, &name.find(client).await?).await?;
             // Each restore and each list of snapshots leaves such entries.
-            operations
-                .retain(|own| (own.kind, own.phase) != (OperationKind::Inspect, Phase::Succeeded));
+            operations.retain(|own| {
+                (own.kind, own.phase) != (OperationKind::Inspect, OperationPhase::Succeeded)
+            });
             for host in operations.iter_mut().flat_map(|own| own.from.iter_mut().chain(&mut own.to))
             {
                 client.machines().await.rename(host);

@@ -3,7 +3,7 @@
 use hyper::{Method, StatusCode, Uri};
 use mezzo_access::SchedulerKind;
 use mezzo_apps_model::PathId;
-use mezzo_apps_model::api::{AppStatus, NetworkStatus, PREFIX, Plan};
+use mezzo_apps_model::api::{AppStatus, NetworkStatus, PREFIX, PlanSummary};
 use mezzo_apps_model::project::Project;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -53,7 +53,7 @@ impl Client {
         &self,
         path: &str,
         request: impl Serialize,
-    ) -> Result<Plan, RequestError> {
+    ) -> Result<PlanSummary, RequestError> {
         self.call(Method::POST, path, Some(json!(request))).await
     }
 

@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
 use mezzo_apps_compose::{DefaultFiles, Options, Translation, translate};
-use mezzo_apps_model::api::{self, Apply, PREFIX, Plan};
+use mezzo_apps_model::api::{self, Apply, PREFIX, PlanSummary};
 use mezzo_apps_model::defaults::DefaultSet;
 use mezzo_apps_model::project::ComposeFile;
 use mezzo_apps_model::{App, PathId, Timestamp};
@@ -183,7 +183,7 @@ pub(super) async fn apply(
 async fn release(
     requests: &Requests<'_>,
     translation: &Translation,
-    plan: &Plan,
+    plan: &PlanSummary,
     options: &Options,
     flags: &ComposeFlags,
     deploy: &DeployFlags,
@@ -407,7 +407,7 @@ fn pruned_apps(stored: &[App], translation: &Translation, prune: bool) -> BTreeS
 async fn pin_secrets(
     client: &Client,
     translation: &mut Translation,
-    plan: &Plan,
+    plan: &PlanSummary,
     dry_run: bool,
 ) -> Result<(), Failure> {
     let master = client.global.connect().await?;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use hyper::{Method, StatusCode};
-use mezzo_apps_model::api::{Apply, ApplyMode, Deployment, PREFIX, Plan, Remove, Restart};
+use mezzo_apps_model::api::{Apply, ApplyMode, Deployment, PREFIX, PlanSummary, Remove, Restart};
 use mezzo_apps_model::{AppChange, AppDefinition, ChangeKind, FieldChange, PathId, Route};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -115,7 +115,7 @@ pub(super) async fn request(
 /// Prints a plan, and waits for its deployment if the flags ask for that.
 pub(super) async fn report(
     client: &Client,
-    plan: Plan,
+    plan: PlanSummary,
     flags: &DeployFlags,
 ) -> Result<(), Failure> {
     show::print(client, &plan, &plan_text(client, &plan, flags))?;
@@ -126,7 +126,7 @@ pub(super) async fn report(
 }
 
 /// Returns the lines of a plan. Harms that have already happened go to stderr.
-pub(super) fn plan_text(client: &Client, plan: &Plan, flags: &DeployFlags) -> String {
+pub(super) fn plan_text(client: &Client, plan: &PlanSummary, flags: &DeployFlags) -> String {
     let effects = plan.effects.iter().map(|effect| format!("{effect}\n"));
     let text = String::from_iter(plan.changes.iter().map(describe).chain(effects));
     if flags.dry_run {

@@ -2,7 +2,9 @@
 
 use std::time::UNIX_EPOCH;
 
-use mezzo_apps_model::api::{AppStatus, Instance, InstanceState, PREFIX, Run, RunState, RunWait};
+use mezzo_apps_model::api::{
+    AppStatus, InstanceState, InstanceStatus, PREFIX, Run, RunState, RunWait,
+};
 use mezzo_apps_model::{App, PathId, Timestamp};
 use mezzo_health::Silence;
 use serde::Serialize;
@@ -247,7 +249,7 @@ pub(crate) fn readiness(status: &AppStatus) -> String {
 }
 
 fn details(status: &AppStatus) -> Option<String> {
-    let is_unhealthy = |instance: &&Instance| instance.state == InstanceState::Unhealthy;
+    let is_unhealthy = |instance: &&InstanceStatus| instance.state == InstanceState::Unhealthy;
     let unhealthy = status.instances.iter().filter(is_unhealthy).count();
     (unknown_instances(status))
         .or_else(|| status.cleanup_warning.clone())

@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 
 use hyper::{Method, StatusCode};
 use mezzo_apps_model::api::{
-    AppStatus, Deployment, DeploymentState, InstanceState, PREFIX, Plan, Progress, Run, RunState,
-    TaskFailure,
+    AppStatus, Deployment, DeploymentState, InstanceState, PREFIX, PlanSummary, Progress, Run,
+    RunState, TaskFailure,
 };
 use mezzo_apps_model::{App, Job, PathId, Seconds, Timestamp};
 use mezzo_health::Silence;
@@ -39,8 +39,8 @@ pub(super) async fn deployment(client: &Client, id: &str) -> Result<(), Failure>
 }
 
 /// Follows all apps of a plan, changed or not, until they are deployed, fail or need a decision.
-pub(super) async fn plan(client: &Client, plan: Plan) -> Result<(), Failure> {
-    let Plan { deployment_id, releases, replaced_settings, release, .. } = plan;
+pub(super) async fn plan(client: &Client, plan: PlanSummary) -> Result<(), Failure> {
+    let PlanSummary { deployment_id, releases, replaced_settings, release, .. } = plan;
     if deployment_id.is_none() && releases.is_empty() {
         return Ok(());
     }

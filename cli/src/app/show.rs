@@ -3,8 +3,8 @@
 use std::net::IpAddr;
 
 use mezzo_apps_model::api::{
-    AgentReason, AppStatus, AutoscaleStatus, Explanation, Instance, NameStatus, NetworkStatus,
-    PREFIX, Rebalance, ScalingDecision,
+    AgentReason, AppStatus, AutoscaleStatus, Explanation, InstanceStatus, NameStatus,
+    NetworkStatus, PREFIX, Rebalance, ScalingDecision,
 };
 use mezzo_apps_model::backup::SetBackups;
 use mezzo_apps_model::{App, Gang, PathId};
@@ -242,7 +242,7 @@ pub(super) fn with_table(text: String, rows: &[impl Row]) -> String {
     if rows.is_empty() { text } else { format!("{text}\n{}", output::table(rows)) }
 }
 
-impl Row for Instance {
+impl Row for InstanceStatus {
     const HEADINGS: &'static [&'static str] =
         &["INDEX", "STATE", "AGENT", "PORTS", "STARTED", "TASK", "LAST ANSWER"];
     const OPTIONAL_HEADINGS: &'static [&'static str] = &["LAST ANSWER"];

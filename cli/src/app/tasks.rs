@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use mezzo_access::SchedulerKind;
 use mezzo_apps_model::PathId;
-use mezzo_apps_model::api::{Instance, InstanceState};
+use mezzo_apps_model::api::{InstanceState, InstanceStatus};
 use mezzo_sdk::v1::Task;
 use mezzo_sdk::v1::master::response::GetTasks;
 use mezzo_sdk::{Master, is_terminal, scheduler_candidates};
@@ -180,7 +180,7 @@ impl<'a> AppTasks<'a> {
     }
 
     /// Asks the scheduler for the instances, chooses an instance, and keeps only its tasks.
-    async fn keep_one_instance(&mut self) -> Result<Instance, Failure> {
+    async fn keep_one_instance(&mut self) -> Result<InstanceStatus, Failure> {
         let id = &self.id;
         let word = self.word;
         let instances = instances(self.global, id)
@@ -236,7 +236,7 @@ fn readings(group: &PathId, word: &str) -> Vec<(PathId, Option<u32>)> {
 
 /// Prefers an instance that answers. During a deployment or an outage, several instances have the
 /// same index.
-fn choose(instances: &[Instance], index: Option<u32>) -> Option<&Instance> {
+fn choose(instances: &[InstanceStatus], index: Option<u32>) -> Option<&InstanceStatus> {
     let candidates = instances.iter().filter(|it| index.is_none_or(|index| it.index == index));
     candidates.min_by_key(|instance| {
         let rank = match instance.state {
@@ -249,7 +249,7 @@ fn choose(instances: &[Instance], index: Option<u32>) -> Option<&Instance> {
     })
 }
 
-async fn instances(global: &Global, id: &PathId) -> Result<Vec<Instance>, Failure> {
+async fn instances(global: &Global, id: &PathId) -> Result<Vec<InstanceStatus>, Failure> {
     let client = Client::for_apps(global, SchedulerFlag::from_environment()).await?;
     Ok(client.status(id).await?.instances)
 }

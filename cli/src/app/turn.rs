@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use mezzo_apps_model::api::{Apply, Deployment, DeploymentState, PREFIX, Plan};
+use mezzo_apps_model::api::{Apply, Deployment, DeploymentState, PREFIX, PlanSummary};
 use tokio::time::{sleep, timeout};
 
 use super::client::{Client, RequestError};
@@ -21,7 +21,7 @@ pub(super) async fn submit(
     path: &str,
     mut body: Apply,
     limit: Duration,
-) -> Result<Plan, Failure> {
+) -> Result<PlanSummary, Failure> {
     body.waits = true;
     let start = Instant::now();
     let mut awaited = None;

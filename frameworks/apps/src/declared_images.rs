@@ -32,10 +32,10 @@ pub(crate) struct Subject {
 /// Has at most one entry for each app.
 #[derive(Default)]
 pub(crate) struct DeclaredImages {
-    entries: Mutex<BTreeMap<Key, Inspection>>,
+    entries: Mutex<BTreeMap<Key, ImageInspection>>,
 }
 
-struct Inspection {
+struct ImageInspection {
     asked_at: Instant,
     had_agent: bool,
     answer: Option<DeclaredImage>,
@@ -74,7 +74,7 @@ impl DeclaredImages {
     }
 }
 
-impl Inspection {
+impl ImageInspection {
     fn is_due(&self, subject: &Subject) -> bool {
         let is_old = self.asked_at.elapsed() >= RETRY_INTERVAL;
         match &self.answer {
@@ -93,7 +93,7 @@ async fn inspect(
     master: &Master,
     Subject { app, agent }: &Subject,
     deadline: Instant,
-) -> Option<(Key, Inspection)> {
+) -> Option<(Key, ImageInspection)> {
     let asked_at = Instant::now();
     if asked_at >= deadline {
         return None;
@@ -106,5 +106,5 @@ async fn inspect(
 
     let key = key_of(app);
     let answer = details.map(|details| DeclaredImage::new(key.1.clone(), &details));
-    Some((key, Inspection { asked_at, had_agent: agent.is_some(), answer }))
+    Some((key, ImageInspection { asked_at, had_agent: agent.is_some(), answer }))
 }

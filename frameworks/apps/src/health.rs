@@ -42,7 +42,7 @@ use crate::server::Node;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Checks whose facts are read together.
-trait Checks: Send {
+trait CheckGroup: Send {
     /// Notes its size in `pace`. Returns `None` if no check could run.
     fn survey(
         &mut self,
@@ -61,7 +61,7 @@ pub(crate) fn spawn(tasks: &mut JoinSet<()>, node: &Arc<Node>, leader: &Arc<Hand
     tasks.spawn(repeat(VolumeChecks, Arc::clone(node), Arc::clone(leader)));
 }
 
-async fn repeat(mut checks: impl Checks, node: Arc<Node>, leader: Arc<Handle>) {
+async fn repeat(mut checks: impl CheckGroup, node: Arc<Node>, leader: Arc<Handle>) {
     let mut pace = Pace::default();
     let mut debounce = Debounce::default();
     loop {

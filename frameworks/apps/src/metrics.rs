@@ -83,7 +83,7 @@ impl Instruments {
         let gauges =
             values.map(|(name, value)| (name.replace(['/', '_'], ".") + ".gauge", Gauge { value }));
 
-        json::to_string(&Snapshot {
+        json::to_string(&DropwizardMetrics {
             version: "4.0.0",
             counters: EmptyObject {},
             gauges: Object(gauges.collect()),
@@ -96,7 +96,7 @@ impl Instruments {
 
 /// Metrics in the format of Dropwizard Metrics, which Marathon uses.
 #[derive(Serialize)]
-struct Snapshot {
+struct DropwizardMetrics {
     version: &'static str,
     counters: EmptyObject,
     gauges: Object<String, Gauge>,

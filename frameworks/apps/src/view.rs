@@ -27,7 +27,7 @@ pub(crate) use self::envelope::Envelope;
 pub(crate) use self::event::{Audience, Notification, PodChange, events};
 pub(crate) use self::group::GroupTree;
 pub(crate) use self::info::Info;
-pub(crate) use self::pod::{InstanceStatus, PodStatus};
+pub(crate) use self::pod::{PodInstanceStatus, PodStatus};
 pub(crate) use self::queue::QueueItem;
 pub(crate) use self::route::RouteView;
 pub(crate) use self::task::{TaskView, tasks_as_text};

@@ -5,7 +5,7 @@ use std::process::{Child, Output};
 
 use anyhow::{Context, Result, bail, ensure};
 use mezzo_apps_model::api::Volume;
-use mezzo_apps_model::backup::{Backup, Operation, Phase};
+use mezzo_apps_model::backup::{Backup, Operation, OperationPhase};
 use mezzo_backups::{Snapshot, SnapshotId};
 use mezzo_tests_harness::{
     BackupTools, JoinedCluster, Machine, Registry, S3Server, output_of, retry,
@@ -198,7 +198,7 @@ impl Client {
 
         let mut operations: Vec<Operation> = serde_json::from_value(parse_as_api(&stdout)?)?;
         match operations.as_slice() {
-            [Operation { phase: Phase::Succeeded, .. }] => Ok(operations.remove(0)),
+            [Operation { phase: OperationPhase::Succeeded, .. }] => Ok(operations.remove(0)),
             _ => bail!("expected one successful operation, found {operations:#?}"),
         }
     }

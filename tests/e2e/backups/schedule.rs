@@ -1,7 +1,7 @@
 //! Backups on a schedule, and the reports about them.
 
 use anyhow::{Context, Result, ensure};
-use mezzo_apps_model::backup::{Operation, Phase};
+use mezzo_apps_model::backup::{Operation, OperationPhase};
 use mezzo_backups::{Kind, SnapshotId};
 use mezzo_tests_harness::retry;
 use serde_json::Value;
@@ -77,7 +77,7 @@ fn next_backup(fixture: &Fixture, known: &[SnapshotId]) -> Result<SnapshotId> {
 /// Returns the snapshots of the recent operations that have succeeded.
 fn backup_ids(fixture: &Fixture) -> Result<Vec<SnapshotId>> {
     let mut operations = operations(fixture)?;
-    operations.retain(|operation| operation.phase == Phase::Succeeded);
+    operations.retain(|operation| operation.phase == OperationPhase::Succeeded);
     Ok(operations.into_iter().filter_map(|operation| Some(operation.backup?.id)).collect())
 }
 

@@ -6,7 +6,7 @@ use std::io;
 use std::time::Duration;
 
 use hyper::Method;
-use mezzo_apps_model::backup::{ClientCopy, Operation, Phase};
+use mezzo_apps_model::backup::{ClientCopy, Operation, OperationPhase};
 use mezzo_sdk::Agent;
 use mezzo_sdk::v1::Task;
 use tokio::time::sleep;
@@ -67,7 +67,7 @@ async fn copy_and_confirm(
     let path = format!("{}/confirm", operations::path(id));
     progress::watch(client, async |client| {
         let operation: Operation = client.get(&operations::path(id)).await?;
-        if operation.phase == Phase::Copying {
+        if operation.phase == OperationPhase::Copying {
             client.call::<Operation>(Method::POST, &path, None).await?;
         }
         Ok(Some(()))

@@ -18,7 +18,7 @@ use std::mem::take;
 use std::slice;
 
 use mezzo_apps_compose::UNSTARTED_LABEL;
-use mezzo_apps_model::api::{Apply, Deployment, DeploymentState, PREFIX, Plan};
+use mezzo_apps_model::api::{Apply, Deployment, DeploymentState, PREFIX, PlanSummary};
 use mezzo_apps_model::built::built_image;
 use mezzo_apps_model::{
     App, Container, Delivery, PathId, ProjectMount, VolumeAccess, VolumeKey, VolumeMode,
@@ -240,7 +240,7 @@ impl Definitions {
         .await
     }
 
-    pub async fn start(self, client: &Client) -> Result<Plan, Failure> {
+    pub async fn start(self, client: &Client) -> Result<PlanSummary, Failure> {
         // A rollback would leave the apps without instances.
         let request = Apply { pause_on_failure: true, ..request(self.apps) };
         Ok(client.submit(&format!("{PREFIX}/apply"), request).await?)

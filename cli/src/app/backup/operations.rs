@@ -8,7 +8,7 @@ use futures::stream::FuturesUnordered;
 use hyper::Method;
 use mezzo_apps_model::PathId;
 use mezzo_apps_model::api::PREFIX;
-use mezzo_apps_model::backup::{Operation, OperationKind, Phase, StepTask};
+use mezzo_apps_model::backup::{Operation, OperationKind, OperationPhase, StepTask};
 use mezzo_sdk::Agent;
 use mezzo_sdk::v1::{AgentId, Task, TaskId};
 
@@ -63,7 +63,7 @@ pub(super) async fn cancel_all(client: &Client, id: &PathId) -> Result<(), Failu
     }
 
     // Begin with the queued operations, which would otherwise start.
-    running.sort_by_key(|operation| operation.phase != Phase::Queued);
+    running.sort_by_key(|operation| operation.phase != OperationPhase::Queued);
     let mut cancelled = Vec::new();
     let mut outcome = Ok(());
     for operation in &running {
@@ -89,7 +89,7 @@ pub(super) async fn finish(
     }
 
     let lines = started.iter().map(|operation| match operation.phase {
-        Phase::Queued => format!("queued {} behind another operation\n", title(operation)),
+        OperationPhase::Queued => format!("queued {} behind another operation\n", title(operation)),
         _ => format!("started {}\n", title(operation)),
     });
     show::print(client, &started, &String::from_iter(lines))?;
@@ -99,7 +99,7 @@ pub(super) async fn finish(
 
 /// Prints the results of operations that have ended. Fails if an operation has failed.
 pub(super) async fn conclude(client: &Client, ended: &[Operation]) -> Result<(), Failure> {
-    let succeeded = ended.iter().filter(|operation| operation.phase == Phase::Succeeded);
+    let succeeded = ended.iter().filter(|operation| operation.phase == OperationPhase::Succeeded);
     let machines = client.machines().await;
     let lines = succeeded.map(|operation| summary(operation, machines) + "\n");
     show::print(client, &ended, &String::from_iter(lines))?;
@@ -115,7 +115,7 @@ pub(super) async fn conclude(client: &Client, ended: &[Operation]) -> Result<(),
 
 /// Fails with the error of each operation that has not succeeded.
 pub(super) fn check(ended: &[Operation]) -> Result<(), Failure> {
-    let failed = ended.iter().filter(|operation| operation.phase != Phase::Succeeded);
+    let failed = ended.iter().filter(|operation| operation.phase != OperationPhase::Succeeded);
     let errors = Vec::from_iter(failed.map(|operation| {
         let reason = operation.error.as_deref().unwrap_or("it was cancelled");
         format!("{} failed: {reason}", title(operation))
@@ -154,7 +154,9 @@ pub(super) async fn attend(
     while !tracker.have_ended() {
         let watching = progress::watch(client, async |client| {
             tracker.refresh(client).await?;
-            for operation in tracker.operations.iter().filter(|own| own.phase == Phase::Stopping) {
+            for operation in
+                tracker.operations.iter().filter(|own| own.phase == OperationPhase::Stopping)
+            {
                 // The scheduler stops no set for an absent client. The next round tries again.
                 let _ = copy::report_presence(client, &operation.id).await;
             }
@@ -238,7 +240,7 @@ impl Tracker {
 
 /// The progress of one operation, as far as it has been printed.
 struct Printed {
-    phase: Option<Phase>,
+    phase: Option<OperationPhase>,
     /// The time at which that phase was first seen.
     since: Instant,
     waiting: Option<String>,

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use mezzo_apps_compose::{ServiceDefinition, Translation};
 use mezzo_apps_model::PathId;
-use mezzo_apps_model::api::{Apply, PREFIX, Plan};
+use mezzo_apps_model::api::{Apply, PREFIX, PlanSummary};
 use mezzo_harms::HarmKind;
 
 use crate::app::client::{Client, RequestError};
@@ -35,7 +35,11 @@ impl Requests<'_> {
     }
 
     /// Has the user accept harms early, before the command builds images or stores secrets.
-    pub(super) async fn confirm(&self, plan: &Plan, kinds: &[HarmKind]) -> Result<(), Failure> {
+    pub(super) async fn confirm(
+        &self,
+        plan: &PlanSummary,
+        kinds: &[HarmKind],
+    ) -> Result<(), Failure> {
         if !self.template.dry_run {
             let harms = plan.harms.iter().filter(|harm| kinds.contains(&harm.kind)).cloned();
             self.client.global.consent.obtain(&Vec::from_iter(harms), self.template.force).await?;
@@ -44,7 +48,10 @@ impl Requests<'_> {
     }
 
     /// Sends a dry run, and fails with the errors of both the file and the scheduler.
-    pub(super) async fn check(&self, translation: &mut Translation) -> Result<Plan, Failure> {
+    pub(super) async fn check(
+        &self,
+        translation: &mut Translation,
+    ) -> Result<PlanSummary, Failure> {
         let request = Apply {
             dry_run: true,
             force: self.accepts_wait,

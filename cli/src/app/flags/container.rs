@@ -1,6 +1,6 @@
 //! The flags for the image and the volumes.
 
-use mezzo_apps_model::{Engine, ExternalVolume, Parameter, SecretRef, Volume, VolumeMode};
+use mezzo_apps_model::{ContainerVolume, Engine, ExternalVolume, Parameter, SecretRef, VolumeMode};
 
 use super::Draft;
 use crate::arguments::external_volume::{ExternalVolumeError, ExternalVolumeFlag};
@@ -43,7 +43,7 @@ pub(super) struct ContainerFlags {
     /// volume of a plugin; opt=KEY=VALUE passes an option to the plugin, and shared allows several
     /// writers at once.
     #[arg(short, long, value_name = "SOURCE:TARGET[:OPTIONS]", value_parser = parse_volume)]
-    volume: Vec<Volume>,
+    volume: Vec<ContainerVolume>,
 }
 
 impl ContainerFlags {
@@ -91,12 +91,12 @@ enum VolumeError {
     External(#[from] ExternalVolumeError),
 }
 
-fn parse_volume(text: &str) -> Result<Volume, VolumeError> {
+fn parse_volume(text: &str) -> Result<ContainerVolume, VolumeError> {
     if let Some(flag) = ExternalVolumeFlag::parse(text)? {
         let mut external = ExternalVolume::new(flag.name, flag.driver, flag.options);
         external.shared = flag.shared;
         let mode = if flag.read_only { VolumeMode::Ro } else { VolumeMode::Rw };
-        return Ok(Volume::external(flag.target, external, mode));
+        return Ok(ContainerVolume::external(flag.target, external, mode));
     }
 
     let (source, target, mode) = match Vec::from_iter(text.split(':'))[..] {
@@ -107,5 +107,5 @@ fn parse_volume(text: &str) -> Result<Volume, VolumeError> {
     if !source.starts_with(['/', '.']) {
         return Err(VolumeError::NoDriver);
     }
-    Ok(Volume::host(target, source, mode))
+    Ok(ContainerVolume::host(target, source, mode))
 }

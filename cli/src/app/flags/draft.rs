@@ -1,9 +1,9 @@
 //! The definition that the flags fill in, and the stored app that they build on.
 
 use mezzo_apps_model::{
-    App, AppDefinition, ConfigFile, ContainerFields, DockerFields, Engine, ImageVolumes, Job,
-    Limit, Network, NetworkMode, Parameter, Patch, PortMapping, ProjectMount, Protocol, Route,
-    Volume,
+    App, AppDefinition, ConfigFile, ContainerFields, ContainerVolume, DockerFields, Engine,
+    ImageVolumes, Job, Limit, Network, NetworkMode, Parameter, Patch, PortMapping, ProjectMount,
+    Protocol, Route,
 };
 use mezzo_types::is_cluster_network;
 use serde_json::Value;
@@ -52,7 +52,7 @@ impl Draft {
     }
 
     /// Adds volumes, which replace the volumes at the same paths.
-    pub(super) fn add_volumes(&mut self, volumes: Vec<Volume>) {
+    pub(super) fn add_volumes(&mut self, volumes: Vec<ContainerVolume>) {
         if !volumes.is_empty() {
             let all = merge_by_key(self.volumes(), volumes, |volume| &volume.container_path);
             self.changes.container.volumes = Some(all);
@@ -82,7 +82,8 @@ impl Draft {
     /// Removes the secret at `path`, and its mode. Returns false if no secret is mounted there.
     pub(super) fn remove_secret_file(&mut self, path: &str) -> bool {
         let mut volumes = self.volumes().to_vec();
-        let is_file = |volume: &Volume| volume.container_path == path && volume.secret.is_some();
+        let is_file =
+            |volume: &ContainerVolume| volume.container_path == path && volume.secret.is_some();
         let Some(position) = volumes.iter().position(is_file) else { return false };
 
         volumes.remove(position);
@@ -185,7 +186,7 @@ impl Draft {
         ports.first().map(|port| port.protocol)
     }
 
-    fn volumes(&self) -> &[Volume] {
+    fn volumes(&self) -> &[ContainerVolume] {
         let stored = self.unless_unset("container.volumes").map(App::volumes);
         self.changes.container.volumes.as_deref().or(stored).unwrap_or_default()
     }
@@ -239,8 +240,8 @@ mod tests {
 
     #[test]
     fn removes_secret_files_but_no_other_volumes() {
-        let data = Volume::persistent("data", 1);
-        let key = Volume::secret("key", "file:key");
+        let data = ContainerVolume::persistent("data", 1);
+        let key = ContainerVolume::secret("key", "file:key");
         let mut draft = update(json!({ "container": { "volumes": [data, key] } }));
 
         assert!(draft.remove_secret_file("key"));

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use mezzo_apps_model::defaults::{EXCLUSIVE_UPGRADE, HEALTH_CHECK};
 use mezzo_apps_model::{
-    AppDefinition, GiveUp, HealthCheck, HealthCommand, HealthProtocol, Instances, OnFailure, Patch,
-    PortDefinition, PreStop, Promote, Protocol, RestartPolicy, Seconds, Volume, VolumeMode,
-    persistent_volume_name,
+    AppDefinition, ContainerVolume, GiveUp, HealthCheck, HealthCommand, HealthProtocol,
+    InstanceRule, OnFailure, Patch, PortDefinition, PreStop, Promote, Protocol, RestartPolicy,
+    Seconds, VolumeMode, persistent_volume_name,
 };
 use mezzo_sdk::{CheckPort, Port};
 use mezzo_types::parse_seconds;
@@ -164,7 +164,7 @@ impl ServiceFlags {
     fn write_lifecycle(&self, changes: &mut AppDefinition) {
         match self.instances {
             Some(InstancesFlag::Count(count)) => changes.instances = Some(count),
-            Some(InstancesFlag::Every) => changes.mezzo.instances = Some(Instances::Every),
+            Some(InstancesFlag::Every) => changes.mezzo.instances = Some(InstanceRule::Every),
             None => {}
         }
 
@@ -302,11 +302,11 @@ fn health_check(flags: &HealthArguments, by_default: bool) -> Option<HealthCheck
 
 /// Returns Marathon's notation: the volume lies in the sandbox, and a second entry mounts it at the
 /// target.
-fn persistent_volume(target: &str, size: u64) -> Vec<Volume> {
+fn persistent_volume(target: &str, size: u64) -> Vec<ContainerVolume> {
     let name = persistent_volume_name(target);
-    let mut entries = vec![Volume::persistent(&name, size)];
+    let mut entries = vec![ContainerVolume::persistent(&name, size)];
     if name != target {
-        entries.push(Volume::host(target, &name, VolumeMode::Rw));
+        entries.push(ContainerVolume::host(target, &name, VolumeMode::Rw));
     }
     entries
 }

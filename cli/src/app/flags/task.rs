@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use mezzo_apps_model::{AppDefinition, Artifact, EnvValue, Patch, PathId, SecretRef, Volume};
+use mezzo_apps_model::{
+    AppDefinition, Artifact, ContainerVolume, EnvValue, Patch, PathId, SecretRef,
+};
 
 use super::container::ContainerFlags;
 use super::files::FileFlags;
@@ -186,7 +188,7 @@ impl TaskFlags {
             // The prefix separates these entries from those of variables.
             let key = format!("file:{path}");
             draft.changes.add_secret(&key, secret);
-            draft.add_volumes(vec![Volume::secret(path, &key)]);
+            draft.add_volumes(vec![ContainerVolume::secret(path, &key)]);
 
             if mode.is_some() {
                 draft.changes.mezzo.secret_file_modes.insert(path.clone(), *mode);

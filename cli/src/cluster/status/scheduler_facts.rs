@@ -138,7 +138,8 @@ impl Reader<'_> {
         self.get(&format!("{PREFIX}/unkept-volumes")).await
     }
 
-    /// Returns `None` if the caller may not see the age, and for `mezzo dev`, which needs no backup.
+    /// Returns `None` if the caller may not see the age, and for `mezzo dev`, which needs no
+    /// backup.
     async fn masters_backup(self) -> Option<Option<MastersBackup>> {
         let backup: Option<MastersBackup> = self.get(MASTERS_BACKUP_PATH).await?;
         if backup.is_none() && self.get::<Defaults>(&format!("{PREFIX}/defaults")).await?.dev {

@@ -22,18 +22,18 @@ use mezzo_limits::Excess;
 use mezzo_router_protocol::Pem;
 
 pub use self::account::{Account, SettingsError, validate_settings};
+pub(crate) use self::harm::AcmeSite;
 pub use self::harm::Harm;
-pub(crate) use self::harm::Site;
 pub(crate) use self::host::Host;
 pub(crate) use self::issued::Issued;
-pub(crate) use self::quotas::{Charge, Quota};
-use self::quotas::{Quotas, Wait};
-use crate::records::{Journal, Record, host_key};
-use crate::{Certificate, Job};
+pub(crate) use self::quotas::{AcmeQuota, Charge};
+use self::quotas::{AcmeQuotas, OrderWait};
+use crate::records::{CertificateRecord, Journal, host_key};
+use crate::{Certificate, CertificateJob};
 
 /// The reason why the scheduler orders no certificate for a host.
 #[derive(Debug, PartialEq, thiserror::Error)]
-pub enum Obstacle {
+pub enum OrderObstacle {
     #[error(
         "ACME is off; an administrator can turn it on with `mezzo cluster acme`, or you can add --certificate SECRET"
     )]
@@ -68,9 +68,9 @@ pub(crate) struct Acme {
     /// revoke it.
     pub former_accounts: Vec<Account>,
     pub hosts: BTreeMap<String, Host>,
-    pub quotas: Quotas,
+    pub quotas: AcmeQuotas,
     /// The hosts whose due order waits for a quota.
-    pub waits: BTreeMap<String, Wait>,
+    pub waits: BTreeMap<String, OrderWait>,
     /// The hosts that exceed their tenant's share.
     refused: BTreeMap<String, Excess>,
     /// The hosts that have a job, with the `generation` at its start.
@@ -103,13 +103,13 @@ impl Acme {
         self.hosts.get(host)?.issued.as_ref()
     }
 
-    pub fn obstacle(&self, host: &str) -> Option<Obstacle> {
+    pub fn obstacle(&self, host: &str) -> Option<OrderObstacle> {
         match self.enabled_account() {
-            None => Some(Obstacle::Off),
+            None => Some(OrderObstacle::Off),
             Some(account) if !account.allows(host) => {
-                Some(Obstacle::OutsideDomains(account.settings.domains.join(", ")))
+                Some(OrderObstacle::OutsideDomains(account.settings.domains.join(", ")))
             }
-            Some(_) => self.refused.get(host).copied().map(Obstacle::TooMany),
+            Some(_) => self.refused.get(host).copied().map(OrderObstacle::TooMany),
         }
     }
 
@@ -125,7 +125,7 @@ impl Acme {
                 host.forget_attempts();
             }
             host.reset_delay();
-            journal.put(&Record::Host(name.clone(), host.clone()));
+            journal.put(&CertificateRecord::Host(name.clone(), host.clone()));
         }
 
         self.former_accounts.extend(self.account.take());
@@ -144,7 +144,7 @@ impl Acme {
         if let Some(account) = self.account.clone() {
             self.is_enabled = is_enabled;
             let former = self.former_accounts.clone();
-            journal.put(&Record::Account { account, is_enabled, former });
+            journal.put(&CertificateRecord::Account { account, is_enabled, former });
         }
     }
 
@@ -160,7 +160,7 @@ impl Acme {
                 && host.certificates().next().is_some()
             {
                 host.reissue();
-                journal.put(&Record::Host(name.clone(), host.clone()));
+                journal.put(&CertificateRecord::Host(name.clone(), host.clone()));
                 is_found = true;
             }
         }
@@ -187,14 +187,18 @@ impl Acme {
             }
 
             if has_changed {
-                journal.put(&Record::Host(name.clone(), host.clone()));
+                journal.put(&CertificateRecord::Host(name.clone(), host.clone()));
             }
         }
     }
 
     /// Returns the next revocation, even while ACME is off. The selected authority comes first,
     /// because a former authority may no longer answer.
-    pub fn start_revocation(&mut self, now: Timestamp, journal: &Journal) -> Option<Job> {
+    pub fn start_revocation(
+        &mut self,
+        now: Timestamp,
+        journal: &Journal,
+    ) -> Option<CertificateJob> {
         if self.is_revoking {
             return None;
         }
@@ -210,7 +214,7 @@ impl Acme {
             due.min_by_key(|(_, kept)| (kept.failed_at(), kept.directory != self.directory()))?;
 
         self.is_revoking = true;
-        Some(Job::Revoke {
+        Some(CertificateJob::Revoke {
             host: name.clone(),
             account: self.account_at(&next.directory).cloned(),
             pem: next.certificate.pem.clone(),
@@ -228,18 +232,18 @@ impl Acme {
         self.is_revoking = false;
         if let Some(host) = self.hosts.get_mut(&name) {
             host.finish_revocation(now, pem, error);
-            journal.put(&Record::Host(name, host.clone()));
+            journal.put(&CertificateRecord::Host(name, host.clone()));
         }
     }
 
     /// Frees the place of a job that will not start.
-    pub fn cancel(&mut self, job: &Job) {
+    pub fn cancel(&mut self, job: &CertificateJob) {
         match job {
-            Job::Open { host, .. } | Job::Finish { host, .. } => {
+            CertificateJob::Open { host, .. } | CertificateJob::Finish { host, .. } => {
                 self.running.remove(host);
             }
-            Job::Revoke { .. } => self.is_revoking = false,
-            Job::Load(_) => {}
+            CertificateJob::Revoke { .. } => self.is_revoking = false,
+            CertificateJob::Load(_) => {}
         }
     }
 
@@ -260,7 +264,7 @@ impl Acme {
                 let issued_at = host.error.is_none().then_some(now);
                 self.quotas.settle(&name, &directory, issued_at, journal);
             }
-            journal.put(&Record::Host(name, host.clone()));
+            journal.put(&CertificateRecord::Host(name, host.clone()));
         }
     }
 }

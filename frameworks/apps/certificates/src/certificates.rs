@@ -10,12 +10,14 @@ use mezzo_apps_model::certificates::AcmeSettings;
 use mezzo_apps_model::{PathId, Route, Timestamp};
 use mezzo_router_protocol::{CertificateSet, CertificateUpdate};
 
-use crate::acme::{Acme, Site};
-use crate::copies::Copies;
+use crate::acme::{Acme, AcmeSite};
+use crate::copies::SecretCopies;
 use crate::demand::Demand;
-use crate::handovers::Handovers;
-use crate::records::{Journal, Record, host_key};
-use crate::{Account, CopyError, Harm, Job, NothingToReissue, Outcome, SecretCopy, SecretId};
+use crate::handovers::CertificateHandovers;
+use crate::records::{CertificateRecord, Journal, host_key};
+use crate::{
+    Account, CertificateJob, CopyError, Harm, JobOutcome, NothingToReissue, SecretCopy, SecretId,
+};
 
 /// Maximum time between two reviews. Certificates follow the wall clock, whose jumps no timer
 /// reports.
@@ -26,10 +28,10 @@ const REVIEW_INTERVAL: Duration = Duration::from_mins(5);
 pub struct Certificates {
     demand: Demand,
     acme: Acme,
-    copies: Copies,
-    handovers: Handovers,
+    copies: SecretCopies,
+    handovers: CertificateHandovers,
     journal: Journal,
-    jobs: VecDeque<Job>,
+    jobs: VecDeque<CertificateJob>,
     /// The reason why nothing can be stored.
     suspension: Option<String>,
     is_recovering: bool,
@@ -45,18 +47,22 @@ impl Certificates {
         self.journal.unreadable.remove(&key);
 
         match serde_json::from_slice(value) {
-            Ok(Record::Account { account, is_enabled, former }) => {
+            Ok(CertificateRecord::Account { account, is_enabled, former }) => {
                 self.acme.account = Some(account);
                 self.acme.is_enabled = is_enabled;
                 self.acme.former_accounts = former;
             }
-            Ok(Record::Pace(_)) => {}
-            Ok(Record::Quota(quota, charges)) => self.acme.quotas.restore(quota, charges),
-            Ok(Record::Host(name, host)) => {
+            Ok(CertificateRecord::Pace(_)) => {}
+            Ok(CertificateRecord::Quota(quota, charges)) => {
+                self.acme.quotas.restore(quota, charges)
+            }
+            Ok(CertificateRecord::Host(name, host)) => {
                 self.acme.hosts.insert(name, host);
             }
-            Ok(Record::Secret(id, copy)) => self.copies.restore(key, id, copy, &mut self.journal),
-            Ok(Record::Handover(host, handover)) => {
+            Ok(CertificateRecord::Secret(id, copy)) => {
+                self.copies.restore(key, id, copy, &mut self.journal)
+            }
+            Ok(CertificateRecord::Handover(host, handover)) => {
                 self.handovers.active.insert(host, handover);
             }
             // The error could quote a private key.
@@ -170,30 +176,30 @@ impl Certificates {
     }
 
     /// Handles the result of a job.
-    pub fn handle(&mut self, now: Timestamp, outcome: Outcome) {
+    pub fn handle(&mut self, now: Timestamp, outcome: JobOutcome) {
         self.reviews = None;
         let Self { acme, copies, journal, .. } = self;
         match outcome {
-            Outcome::Opened { host, order } => {
+            JobOutcome::Opened { host, order } => {
                 acme.finish_job(now, host, journal, |host| host.order = Some(order));
             }
-            Outcome::Issued { host, certificate } => {
+            JobOutcome::Issued { host, certificate } => {
                 let directory = acme.directory().to_owned();
                 acme.finish_job(now, host, journal, |host| {
                     host.succeed(now, certificate, directory)
                 });
             }
-            Outcome::OrderFailed { host, kind, message } => {
+            JobOutcome::OrderFailed { host, kind, message } => {
                 acme.finish_job(now, host, journal, |host| host.fail(now, kind, &message));
             }
-            Outcome::Revoked { host, pem } => {
+            JobOutcome::Revoked { host, pem } => {
                 acme.finish_revocation(now, host, &pem, None, journal)
             }
-            Outcome::RevocationFailed { host, pem, message } => {
+            JobOutcome::RevocationFailed { host, pem, message } => {
                 acme.finish_revocation(now, host, &pem, Some(&message), journal);
             }
-            Outcome::Loaded { id, copy } => copies.loaded(now, id, copy, journal),
-            Outcome::LoadFailed { id, message } => copies.load_failed(now, id, message),
+            JobOutcome::Loaded { id, copy } => copies.loaded(now, id, copy, journal),
+            JobOutcome::LoadFailed { id, message } => copies.load_failed(now, id, message),
         }
     }
 
@@ -257,7 +263,7 @@ impl Certificates {
 
     /// Returns the next job once all records are stored, so that no crash can undo a delay or lose
     /// a private key.
-    pub fn poll_job(&mut self) -> Option<Job> {
+    pub fn poll_job(&mut self) -> Option<CertificateJob> {
         if self.journal.has_changes() { None } else { self.jobs.pop_front() }
     }
 
@@ -266,7 +272,7 @@ impl Certificates {
         &self.published
     }
 
-    fn site<'a>(&'a self, host: &'a str, now: Timestamp) -> Option<Site<'a>> {
+    fn site<'a>(&'a self, host: &'a str, now: Timestamp) -> Option<AcmeSite<'a>> {
         let secret = self.handovers.active.get(host).map(|handover| &handover.secret);
         let certificate = self.choose(host, secret)?;
         if certificate.has_expired(now) || !self.demand.may_use_acme(host, self.is_recovering) {
@@ -275,7 +281,7 @@ impl Certificates {
 
         let issued = if secret.is_none() { self.acme.issued(host) } else { None };
         let issuer = issued.map(|issued| issued.directory.as_str());
-        Some(Site { host, expires: certificate.not_after, issuer })
+        Some(AcmeSite { host, expires: certificate.not_after, issuer })
     }
 
     fn review(&mut self, now: Timestamp) -> Option<Timestamp> {

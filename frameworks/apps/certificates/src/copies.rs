@@ -13,8 +13,8 @@ use mezzo_apps_model::{Timestamp, canonical_reference};
 use mezzo_limits::{Excess, Shares};
 use serde::{Deserialize, Deserializer, Serialize};
 
-use crate::records::{Journal, Record, secret_key};
-use crate::{Certificate, Job};
+use crate::records::{CertificateRecord, Journal, secret_key};
+use crate::{Certificate, CertificateJob};
 
 /// Maximum number of copies, and so of the secrets that routes use as certificates. The top-level
 /// roles get shares of this number.
@@ -97,14 +97,14 @@ struct LoadFailure {
 }
 
 #[derive(Default)]
-pub(crate) struct Copies {
+pub(crate) struct SecretCopies {
     copies: BTreeMap<SecretId, SecretCopy>,
     unused_since: BTreeMap<SecretId, Timestamp>,
     failures: BTreeMap<SecretId, LoadFailure>,
     is_loading: bool,
 }
 
-impl Copies {
+impl SecretCopies {
     pub fn get(&self, id: &SecretId) -> Option<&SecretCopy> {
         self.copies.get(id)
     }
@@ -116,7 +116,7 @@ impl Copies {
     /// Adds the copy that is stored under `key`, and moves it to the key of its canonical spelling.
     pub fn restore(&mut self, key: String, id: SecretId, copy: SecretCopy, journal: &mut Journal) {
         if key != secret_key(&id) {
-            journal.put(&Record::Secret(id.clone(), copy.clone()));
+            journal.put(&CertificateRecord::Secret(id.clone(), copy.clone()));
             journal.delete(key);
         }
         self.copies.insert(id, copy);
@@ -145,7 +145,7 @@ impl Copies {
         self.unused_since.remove(&id);
         self.failures.remove(&id);
         if self.get(&id) != Some(&copy) {
-            journal.put(&Record::Secret(id.clone(), copy.clone()));
+            journal.put(&CertificateRecord::Secret(id.clone(), copy.clone()));
             self.copies.insert(id, copy);
         }
     }
@@ -191,7 +191,7 @@ impl Copies {
         &mut self,
         now: Timestamp,
         used: &BTreeSet<&SecretId>,
-        jobs: &mut VecDeque<Job>,
+        jobs: &mut VecDeque<CertificateJob>,
     ) {
         let is_pausing =
             |failure: &LoadFailure| (failure.time..failure.time.plus(LOAD_PAUSE)).contains(&now);
@@ -201,7 +201,7 @@ impl Copies {
                 || self.failures.get(id).is_some_and(is_pausing))
             {
                 self.is_loading = true;
-                jobs.push_back(Job::Load(id.clone()));
+                jobs.push_back(CertificateJob::Load(id.clone()));
             }
         }
     }

@@ -8,7 +8,7 @@ use crate::SecretId;
 
 /// The need of one app for the certificate of one host.
 #[derive(Clone, PartialEq)]
-pub(crate) struct Need {
+pub(crate) struct CertificateNeed {
     pub app: PathId,
     /// The app's top-level group.
     pub tenant: PathId,
@@ -20,8 +20,8 @@ pub(crate) struct Need {
 
 #[derive(Default)]
 pub(crate) struct Demand {
-    by_app: BTreeMap<PathId, BTreeMap<String, Need>>,
-    by_host: BTreeMap<String, BTreeMap<PathId, Need>>,
+    by_app: BTreeMap<PathId, BTreeMap<String, CertificateNeed>>,
+    by_host: BTreeMap<String, BTreeMap<PathId, CertificateNeed>>,
 }
 
 impl Demand {
@@ -30,7 +30,8 @@ impl Demand {
         let mut needs = BTreeMap::new();
         for route in routes.iter().filter(|route| route.protocol.uses_tls()) {
             let tenant = app.top_level_group().unwrap_or_default();
-            let first = Need { app: app.clone(), tenant, secret: None, is_required: false };
+            let first =
+                CertificateNeed { app: app.clone(), tenant, secret: None, is_required: false };
             let need = needs.entry(route.host.clone()).or_insert(first);
             need.is_required |= route.protocol == RouteProtocol::Https;
             if let Some(reference) = &route.certificate {
@@ -58,7 +59,7 @@ impl Demand {
     }
 
     /// Returns the need that decides for a host.
-    pub fn of_host(&self, host: &str) -> Option<&Need> {
+    pub fn of_host(&self, host: &str) -> Option<&CertificateNeed> {
         strongest(self.by_host.get(host)?)
     }
 
@@ -69,18 +70,18 @@ impl Demand {
     }
 
     /// Returns the need that decides for each host.
-    pub fn hosts(&self) -> impl Iterator<Item = (&String, &Need)> {
+    pub fn hosts(&self) -> impl Iterator<Item = (&String, &CertificateNeed)> {
         self.by_host.iter().filter_map(|(host, apps)| Some((host, strongest(apps)?)))
     }
 
     /// Returns each app with each of its hosts.
-    pub fn all(&self) -> impl Iterator<Item = (&PathId, &String, &Need)> {
+    pub fn all(&self) -> impl Iterator<Item = (&PathId, &String, &CertificateNeed)> {
         let apps = self.by_app.iter();
         apps.flat_map(|(app, needs)| needs.iter().map(move |(host, need)| (app, host, need)))
     }
 }
 
 /// A route that names no secret uses the secret of its host's other routes.
-fn strongest(apps: &BTreeMap<PathId, Need>) -> Option<&Need> {
+fn strongest(apps: &BTreeMap<PathId, CertificateNeed>) -> Option<&CertificateNeed> {
     apps.values().max_by_key(|need| (need.secret.is_some(), need.is_required))
 }

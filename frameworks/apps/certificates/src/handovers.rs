@@ -9,27 +9,27 @@ use serde::{Deserialize, Serialize};
 use crate::SecretId;
 use crate::acme::Acme;
 use crate::demand::Demand;
-use crate::records::{Journal, Record, handover_key};
+use crate::records::{CertificateRecord, Journal, handover_key};
 
 /// Maximum number of stored handovers. Further handovers end with the term.
 const STORED_HANDOVERS_MAX: usize = 2000;
 
 #[derive(Clone, Serialize, Deserialize)]
-pub(crate) struct Handover {
+pub(crate) struct CertificateHandover {
     tenant: PathId,
     pub secret: SecretId,
 }
 
 #[derive(Default)]
-pub(crate) struct Handovers {
-    pub active: BTreeMap<String, Handover>,
+pub(crate) struct CertificateHandovers {
+    pub active: BTreeMap<String, CertificateHandover>,
     /// The hosts that named a secret at the last update.
-    candidates: BTreeMap<String, Handover>,
+    candidates: BTreeMap<String, CertificateHandover>,
 }
 
-impl Handovers {
+impl CertificateHandovers {
     pub fn update(&mut self, now: Timestamp, demand: &Demand, acme: &Acme, journal: &mut Journal) {
-        let is_needed = |host: &str, handover: &Handover| {
+        let is_needed = |host: &str, handover: &CertificateHandover| {
             demand
                 .of_host(host)
                 .is_some_and(|need| need.secret.is_none() && need.tenant == handover.tenant)
@@ -42,7 +42,7 @@ impl Handovers {
         for (host, handover) in std::mem::take(&mut self.candidates) {
             if is_needed(&host, &handover) {
                 if self.active.len() < STORED_HANDOVERS_MAX {
-                    journal.put(&Record::Handover(host.clone(), handover.clone()));
+                    journal.put(&CertificateRecord::Handover(host.clone(), handover.clone()));
                 }
                 self.active.insert(host, handover);
             }
@@ -50,8 +50,10 @@ impl Handovers {
 
         for (host, need) in demand.hosts() {
             if let Some(secret) = need.secret.clone() {
-                self.candidates
-                    .insert(host.clone(), Handover { tenant: need.tenant.clone(), secret });
+                self.candidates.insert(
+                    host.clone(),
+                    CertificateHandover { tenant: need.tenant.clone(), secret },
+                );
             }
         }
     }

@@ -5,10 +5,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Account, Certificate, SecretCopy, SecretId};
 
-/// A request to another server. The shell must answer each job with one [`Outcome`] within a
+/// A request to another server. The shell must answer each job with one [`JobOutcome`] within a
 /// bounded time.
 #[derive(Debug)]
-pub enum Job {
+pub enum CertificateJob {
     /// Creates an order and a private key, but does not start the validation.
     Open { host: String, account: Account },
     /// Takes an order from any of its states to the certificate.
@@ -20,14 +20,14 @@ pub enum Job {
     Load(SecretId),
 }
 
-impl Job {
+impl CertificateJob {
     /// Returns the host whose record must be stored before the job starts.
     pub(crate) fn host(&self) -> Option<&str> {
         match self {
-            Job::Open { host, .. } | Job::Finish { host, .. } | Job::Revoke { host, .. } => {
-                Some(host)
-            }
-            Job::Load(_) => None,
+            CertificateJob::Open { host, .. }
+            | CertificateJob::Finish { host, .. }
+            | CertificateJob::Revoke { host, .. } => Some(host),
+            CertificateJob::Load(_) => None,
         }
     }
 }
@@ -42,9 +42,9 @@ pub struct Order {
     pub challenge: Option<Challenge>,
 }
 
-/// The result of a [`Job`].
+/// The result of a [`CertificateJob`].
 #[derive(Debug)]
-pub enum Outcome {
+pub enum JobOutcome {
     Opened { host: String, order: Order },
     Issued { host: String, certificate: Certificate },
     OrderFailed { host: String, kind: FailureKind, message: String },

@@ -1,9 +1,9 @@
 //! The certificates of routes, as a state machine without I/O. `docs/apps/routes.md` describes the
 //! behaviour.
 //!
-//! In each round, the shell passes changed routes and the [`Outcome`]s of jobs to [`Certificates`],
-//! and calls [`handle_timeout`](Certificates::handle_timeout). It then stores the changed records,
-//! sends the new set to the routers, and starts the new [`Job`]s.
+//! In each round, the shell passes changed routes and the [`JobOutcome`]s of jobs to
+//! [`Certificates`], and calls [`handle_timeout`](Certificates::handle_timeout). It then stores the
+//! changed records, sends the new set to the routers, and starts the new [`CertificateJob`]s.
 //!
 //! | Module | Contents |
 //! |---|---|
@@ -28,9 +28,9 @@ mod records;
 #[cfg(test)]
 mod tests;
 
-pub use acme::{Account, Harm, NothingToReissue, Obstacle, SettingsError, validate_settings};
+pub use acme::{Account, Harm, NothingToReissue, OrderObstacle, SettingsError, validate_settings};
 pub use certificate::{Certificate, PEM_BYTES_MAX};
 pub use certificates::Certificates;
 pub use copies::{CopyError, SecretCopy, SecretId};
-pub use job::{FailureKind, Job, Order, Outcome};
+pub use job::{CertificateJob, FailureKind, JobOutcome, Order};
 pub use records::RECORD_PREFIX;

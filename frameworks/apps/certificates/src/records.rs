@@ -10,8 +10,8 @@ use std::time::Duration;
 use mezzo_apps_model::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use crate::acme::{Charge, Host, Quota};
-use crate::handovers::Handover;
+use crate::acme::{AcmeQuota, Charge, Host};
+use crate::handovers::CertificateHandover;
 use crate::{Account, SecretCopy, SecretId};
 
 /// Prefix of the keys of all records.
@@ -24,7 +24,7 @@ const REFUSAL_PAUSE: Duration = Duration::from_mins(5);
 /// Values are JSON; give new fields a default, so that older records stay readable.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum Record {
+pub(crate) enum CertificateRecord {
     Account {
         account: Account,
         is_enabled: bool,
@@ -33,10 +33,10 @@ pub(crate) enum Record {
     },
     /// An old record without a use.
     Pace(Timestamp),
-    Quota(Quota, Vec<Charge>),
+    Quota(AcmeQuota, Vec<Charge>),
     Host(String, Host),
     Secret(SecretId, SecretCopy),
-    Handover(String, Handover),
+    Handover(String, CertificateHandover),
 }
 
 pub(crate) fn handover_key(host: &str) -> String {
@@ -47,11 +47,11 @@ pub(crate) fn host_key(host: &str) -> String {
     format!("{RECORD_PREFIX}host {host}")
 }
 
-pub(crate) fn quota_key(quota: &Quota) -> String {
+pub(crate) fn quota_key(quota: &AcmeQuota) -> String {
     match quota {
-        Quota::FirstOrders => format!("{RECORD_PREFIX}quota first-orders"),
-        Quota::Renewals => format!("{RECORD_PREFIX}quota renewals"),
-        Quota::Domain(domain) => format!("{RECORD_PREFIX}quota domain {domain}"),
+        AcmeQuota::FirstOrders => format!("{RECORD_PREFIX}quota first-orders"),
+        AcmeQuota::Renewals => format!("{RECORD_PREFIX}quota renewals"),
+        AcmeQuota::Domain(domain) => format!("{RECORD_PREFIX}quota domain {domain}"),
     }
 }
 
@@ -86,14 +86,14 @@ pub(crate) struct Journal {
 }
 
 impl Journal {
-    pub fn put(&mut self, record: &Record) {
+    pub fn put(&mut self, record: &CertificateRecord) {
         let key = match record {
-            Record::Account { .. } => format!("{RECORD_PREFIX}account"),
-            Record::Pace(_) => format!("{RECORD_PREFIX}pace"),
-            Record::Quota(quota, _) => quota_key(quota),
-            Record::Host(name, _) => host_key(name),
-            Record::Secret(id, _) => secret_key(id),
-            Record::Handover(host, _) => handover_key(host),
+            CertificateRecord::Account { .. } => format!("{RECORD_PREFIX}account"),
+            CertificateRecord::Pace(_) => format!("{RECORD_PREFIX}pace"),
+            CertificateRecord::Quota(quota, _) => quota_key(quota),
+            CertificateRecord::Host(name, _) => host_key(name),
+            CertificateRecord::Secret(id, _) => secret_key(id),
+            CertificateRecord::Handover(host, _) => handover_key(host),
         };
         let value = serde_json::to_vec(record).expect("records contain no maps");
         self.unreadable.remove(&key);

@@ -73,7 +73,7 @@ impl Leader {
         self.now = self.now.plus(time);
     }
 
-    fn round(&mut self) -> Vec<Job> {
+    fn round(&mut self) -> Vec<CertificateJob> {
         for (app, routes) in &self.routes {
             self.core.set_routes(&app.parse().unwrap(), app.split('/').nth(1).unwrap(), routes);
         }
@@ -106,21 +106,25 @@ impl Leader {
         while !jobs.is_empty() {
             assert!(jobs.len() <= 4);
             let outcome = match (jobs.remove(0), failure) {
-                (Job::Open { host, .. }, _) => {
+                (CertificateJob::Open { host, .. }, _) => {
                     ordered.push(host.clone());
-                    Outcome::Opened { host, order: order() }
+                    JobOutcome::Opened { host, order: order() }
                 }
-                (Job::Finish { host, .. }, None) => {
-                    Outcome::Issued { certificate: self.certificate(&host), host }
+                (CertificateJob::Finish { host, .. }, None) => {
+                    JobOutcome::Issued { certificate: self.certificate(&host), host }
                 }
-                (Job::Finish { host, .. }, Some(kind)) => {
-                    Outcome::OrderFailed { host, kind, message: "refused".to_owned() }
+                (CertificateJob::Finish { host, .. }, Some(kind)) => {
+                    JobOutcome::OrderFailed { host, kind, message: "refused".to_owned() }
                 }
-                (Job::Revoke { host, pem, .. }, None) => Outcome::Revoked { host, pem },
-                (Job::Revoke { host, pem, .. }, Some(_)) => {
-                    Outcome::RevocationFailed { host, pem, message: "refused".to_owned() }
+                (CertificateJob::Revoke { host, pem, .. }, None) => {
+                    JobOutcome::Revoked { host, pem }
                 }
-                (Job::Load(id), _) => Outcome::LoadFailed { id, message: "no secret".to_owned() },
+                (CertificateJob::Revoke { host, pem, .. }, Some(_)) => {
+                    JobOutcome::RevocationFailed { host, pem, message: "refused".to_owned() }
+                }
+                (CertificateJob::Load(id), _) => {
+                    JobOutcome::LoadFailed { id, message: "no secret".to_owned() }
+                }
             };
             self.core.handle(self.now, outcome);
             jobs.extend(self.round());
@@ -130,12 +134,12 @@ impl Leader {
 
     /// Completes the due order of [`HOST`] with a certificate whose text is `pem`.
     fn issue(&mut self, pem: &str) {
-        assert!(matches!(self.round()[..], [Job::Open { .. }]));
-        self.core.handle(self.now, Outcome::Opened { host: HOST.to_owned(), order: order() });
+        assert!(matches!(self.round()[..], [CertificateJob::Open { .. }]));
+        self.core.handle(self.now, JobOutcome::Opened { host: HOST.to_owned(), order: order() });
 
-        assert!(matches!(self.round()[..], [Job::Finish { .. }]));
+        assert!(matches!(self.round()[..], [CertificateJob::Finish { .. }]));
         let certificate = self.certificate(pem);
-        self.core.handle(self.now, Outcome::Issued { host: HOST.to_owned(), certificate });
+        self.core.handle(self.now, JobOutcome::Issued { host: HOST.to_owned(), certificate });
     }
 
     fn fail_over(&mut self) {

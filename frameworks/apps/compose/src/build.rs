@@ -14,11 +14,11 @@ use std::path::{Path, PathBuf};
 
 use mezzo_builds::{Build, BuildSecret, Dockerfile, NamedContext, SecretSource};
 
-use crate::content::Source;
+use crate::content::ContentSource;
 use crate::loader::is_remote;
-use crate::node::Node;
+use crate::node::YamlNode;
 use crate::planned_image::image_name;
-use crate::project::Project;
+use crate::project::ComposeProject;
 
 const IMAGE_SCHEME: &str = "docker-image://";
 const SERVICE_SCHEME: &str = "service:";
@@ -45,7 +45,7 @@ pub(crate) fn is_path(context: &str) -> bool {
 }
 
 /// Reads the `build` of the service `name`.
-pub(crate) fn read(project: &Project<'_>, name: &str, node: &Node<'_>) -> Build {
+pub(crate) fn read(project: &ComposeProject<'_>, name: &str, node: &YamlNode<'_>) -> Build {
     let name = image_name(&project.name, name);
     if !node.value.is_object() {
         let context = directory(project, &node.text().unwrap_or_default(), node);
@@ -79,7 +79,7 @@ pub(crate) fn read(project: &Project<'_>, name: &str, node: &Node<'_>) -> Build 
     }
 }
 
-fn report_unsupported(node: &Node<'_>) {
+fn report_unsupported(node: &YamlNode<'_>) {
     for (keys, remedy) in REFUSED {
         node.refuse(keys, remedy);
     }
@@ -95,7 +95,7 @@ fn report_unsupported(node: &Node<'_>) {
 }
 
 /// Resolves a context. The empty text stands for the project's directory.
-fn directory(project: &Project<'_>, text: &str, origin: &Node<'_>) -> PathBuf {
+fn directory(project: &ComposeProject<'_>, text: &str, origin: &YamlNode<'_>) -> PathBuf {
     let path = project.local_path(text);
     if is_remote(text) {
         origin.error(format!("{text} is remote; download it, and name the local directory"));
@@ -105,7 +105,7 @@ fn directory(project: &Project<'_>, text: &str, origin: &Node<'_>) -> PathBuf {
     path
 }
 
-fn dockerfile(node: &Node<'_>, context: &Path) -> Dockerfile {
+fn dockerfile(node: &YamlNode<'_>, context: &Path) -> Dockerfile {
     let inline = node.get("dockerfile_inline");
     match (node.get("dockerfile").text(), inline.text()) {
         (None, None) => Dockerfile::Default,
@@ -119,7 +119,7 @@ fn dockerfile(node: &Node<'_>, context: &Path) -> Dockerfile {
 }
 
 /// An argument without a value takes the variable of its name, or else the Dockerfile's default.
-fn arguments(project: &Project<'_>, node: &Node<'_>) -> BTreeMap<String, String> {
+fn arguments(project: &ComposeProject<'_>, node: &YamlNode<'_>) -> BTreeMap<String, String> {
     let mut arguments = BTreeMap::new();
     for (name, value) in node.pairs() {
         if let Some(value) = value.or_else(|| project.variables.get(&name).cloned()) {
@@ -130,7 +130,7 @@ fn arguments(project: &Project<'_>, node: &Node<'_>) -> BTreeMap<String, String>
 }
 
 /// Reads an item of `secrets`, and returns the secret with the id that the Dockerfile uses.
-fn secret(project: &Project<'_>, item: &Node<'_>) -> Option<(String, SecretSource)> {
+fn secret(project: &ComposeProject<'_>, item: &YamlNode<'_>) -> Option<(String, SecretSource)> {
     let mut source = item.clone();
     let mut target = None;
     if item.value.is_object() {
@@ -145,9 +145,9 @@ fn secret(project: &Project<'_>, item: &Node<'_>) -> Option<(String, SecretSourc
     };
 
     let value = match content.source(&key, project)? {
-        Source::File(path) => SecretSource::File(path),
-        Source::Text(text) => SecretSource::Value(BuildSecret(text.into_bytes())),
-        Source::External(_) => {
+        ContentSource::File(path) => SecretSource::File(path),
+        ContentSource::Text(text) => SecretSource::Value(BuildSecret(text.into_bytes())),
+        ContentSource::External(_) => {
             return source.fail(format!(
                 "'{key}' is external, but a build reads no stored secret; use `file` or `environment`"
             ));
@@ -156,7 +156,10 @@ fn secret(project: &Project<'_>, item: &Node<'_>) -> Option<(String, SecretSourc
     Some((target.unwrap_or(key), value))
 }
 
-fn named_contexts(project: &Project<'_>, node: &Node<'_>) -> BTreeMap<String, NamedContext> {
+fn named_contexts(
+    project: &ComposeProject<'_>,
+    node: &YamlNode<'_>,
+) -> BTreeMap<String, NamedContext> {
     let mut contexts = BTreeMap::new();
     for (name, value) in node.pairs() {
         let Some(text) = value else {

@@ -2,12 +2,12 @@
 
 use std::path::PathBuf;
 
-use crate::node::Node;
-use crate::project::Project;
+use crate::node::YamlNode;
+use crate::project::ComposeProject;
 
 /// A secret or config. Its file or variable must exist only if an active service uses it.
 pub(crate) struct Content<'a> {
-    pub node: Node<'a>,
+    pub node: YamlNode<'a>,
     pub file: Option<String>,
     variable: Option<String>,
     text: Option<String>,
@@ -15,7 +15,7 @@ pub(crate) struct Content<'a> {
     name: Option<String>,
 }
 
-pub(crate) enum Source {
+pub(crate) enum ContentSource {
     File(PathBuf),
     Text(String),
     /// The name of a stored secret.
@@ -23,7 +23,7 @@ pub(crate) enum Source {
 }
 
 impl<'a> Content<'a> {
-    pub fn read(node: Node<'a>) -> Content<'a> {
+    pub fn read(node: YamlNode<'a>) -> Content<'a> {
         node.accept(&["labels"]);
         node.refuse(&["driver", "driver_opts"], "use `external: true` and `mezzo secret set`");
         node.refuse(&["template_driver"], "use x-mezzo.files with `template: true`");
@@ -40,18 +40,18 @@ impl<'a> Content<'a> {
     }
 
     /// Returns the source of the entry with this key.
-    pub fn source(&self, key: &str, project: &Project<'_>) -> Option<Source> {
+    pub fn source(&self, key: &str, project: &ComposeProject<'_>) -> Option<ContentSource> {
         match (&self.file, &self.variable, &self.text, self.is_external) {
-            (Some(file), None, None, false) => Some(Source::File(project.local_path(file))),
+            (Some(file), None, None, false) => Some(ContentSource::File(project.local_path(file))),
             (None, Some(name), None, false) => match project.variables.get(name) {
-                Some(value) => Some(Source::Text(value.clone())),
+                Some(value) => Some(ContentSource::Text(value.clone())),
                 None => self
                     .node
                     .fail(format!("the variable {name} is not set; export it, or set it in .env")),
             },
-            (None, None, Some(text), false) => Some(Source::Text(text.clone())),
+            (None, None, Some(text), false) => Some(ContentSource::Text(text.clone())),
             (None, None, None, true) => {
-                Some(Source::External(self.name.as_deref().unwrap_or(key).to_owned()))
+                Some(ContentSource::External(self.name.as_deref().unwrap_or(key).to_owned()))
             }
             _ => self.node.fail("needs exactly one of file, environment, content and external"),
         }
@@ -59,7 +59,7 @@ impl<'a> Content<'a> {
 }
 
 /// Reads `external` and `name`, also in the old notation `external: {name: NAME}`.
-pub(crate) fn external_and_name(node: &Node<'_>) -> (bool, Option<String>) {
+pub(crate) fn external_and_name(node: &YamlNode<'_>) -> (bool, Option<String>) {
     let external = node.get("external");
     let name = node.get("name");
     if external.value.is_object() {

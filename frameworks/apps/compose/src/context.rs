@@ -9,13 +9,13 @@ use crate::path_name::PathName;
 use crate::report::Report;
 use crate::variables::{Scope, Variables};
 
-pub(crate) struct Context<'a> {
+pub(crate) struct FileContext<'a> {
     /// The base of the document's relative paths, as the project's first file would name it.
     pub directory: PathName,
     pub variables: &'a Variables,
 }
 
-impl Context<'_> {
+impl FileContext<'_> {
     /// Returns a path of the document as the project's first file would name it. A relative path
     /// stays relative, because the name of its volume must be the same in all checkouts.
     pub fn path(&self, text: &str) -> PathName {

@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::mount::{Mount, Source};
-use crate::node::Node;
+use crate::mount::{Mount, MountSource};
+use crate::node::YamlNode;
 use crate::path_name::PathName;
 use crate::path_volume::{LocalSource, PathVolume};
-use crate::project::Project;
+use crate::project::ComposeProject;
 use crate::{Translation, host_path};
 
 /// The place of the data at and below a path.
@@ -22,7 +22,11 @@ pub(crate) struct DataPaths(BTreeMap<PathName, Storage>);
 
 impl DataPaths {
     /// Adds the files that leave the user's machine to `output`.
-    pub fn find(project: &Project<'_>, services: &Node<'_>, output: &mut Translation) -> DataPaths {
+    pub fn find(
+        project: &ComposeProject<'_>,
+        services: &YamlNode<'_>,
+        output: &mut Translation,
+    ) -> DataPaths {
         let mounts = path_mounts(project);
         let mounted = Vec::from_iter(mounts.iter().map(|(path, _)| path));
 
@@ -76,7 +80,12 @@ impl DataPaths {
         others.filter_map(|top| Some((top, top.below(path)?))).collect()
     }
 
-    fn check_flags(&self, project: &Project<'_>, services: &Node<'_>, mounted: &[&PathName]) {
+    fn check_flags(
+        &self,
+        project: &ComposeProject<'_>,
+        services: &YamlNode<'_>,
+        mounted: &[&PathName],
+    ) {
         let options = project.options;
         let mut seen = BTreeSet::new();
         for (flag, texts) in [("--send", &options.send), ("--empty", &options.empty)] {
@@ -103,10 +112,10 @@ impl DataPaths {
 
 /// Returns the active services' mounts of paths, parents first. An inactive service counts only
 /// through the volumes that it has, so a debugging tool that mounts `.` changes no other service.
-fn path_mounts<'a>(project: &Project<'a>) -> Vec<(PathName, Mount<'a>)> {
+fn path_mounts<'a>(project: &ComposeProject<'a>) -> Vec<(PathName, Mount<'a>)> {
     let mut mounts = Vec::new();
     for mount in project.services.values().flat_map(Mount::all) {
-        if let Source::Path(text) = &mount.source {
+        if let MountSource::Path(text) = &mount.source {
             mounts.push((project.path_name(text), mount));
         }
     }
@@ -117,7 +126,7 @@ fn path_mounts<'a>(project: &Project<'a>) -> Vec<(PathName, Mount<'a>)> {
 /// Returns the volume that a new absolute path may have had, and that the file no longer mounts. A
 /// path within the project's directory is named relative to that directory, which may have changed.
 fn former_volume(
-    project: &Project<'_>,
+    project: &ComposeProject<'_>,
     path: &PathName,
     mounted: &[&PathName],
 ) -> Option<PathName> {
@@ -135,7 +144,7 @@ fn former_volume(
 }
 
 /// Judges a mount of a path that has no volume yet.
-fn holds_data(project: &Project<'_>, path: &PathName, mount: &Mount<'_>) -> bool {
+fn holds_data(project: &ComposeProject<'_>, path: &PathName, mount: &Mount<'_>) -> bool {
     if path.is_absolute() {
         return !mount.is_read_only && host_path::needs_volume(project, path);
     }
@@ -150,7 +159,7 @@ fn holds_data(project: &Project<'_>, path: &PathName, mount: &Mount<'_>) -> bool
     !is_filled_file || project.is_sent(path) || project.is_emptied(path)
 }
 
-fn is_dev_directory(project: &Project<'_>, path: &PathName) -> bool {
+fn is_dev_directory(project: &ComposeProject<'_>, path: &PathName) -> bool {
     project.options.is_dev
         && !path.is_absolute()
         && project.absolute_path(path).is_absolute()

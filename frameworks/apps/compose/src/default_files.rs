@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use serde_json::Value;
 
 use crate::env_file::{self, DEFAULT_NAME};
-use crate::node::Node;
+use crate::node::YamlNode;
 use crate::report::Report;
 use crate::variables::Variables;
 
@@ -34,7 +34,8 @@ impl DefaultFiles {
     /// nearest directory from `current` upwards. `env_files` are the user's replacements of `.env`.
     pub fn find(current: &Path, shell: &Variables, env_files: &[PathBuf]) -> Option<DefaultFiles> {
         // The translation reads these files again, and reports their errors.
-        let origin = Node { value: &Value::Null, path: String::new(), report: &Report::default() };
+        let origin =
+            YamlNode { value: &Value::Null, path: String::new(), report: &Report::default() };
         let variables = env_file::project_variables(current, env_files, shell, &origin);
         let compose_files = listed(current, &variables).or_else(|| nearest(current))?;
 

@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 
 use crate::local;
-use crate::node::Node;
+use crate::node::YamlNode;
 use crate::variables::{Scope, Variables};
 
 /// The file with a project's variables.
@@ -25,7 +25,7 @@ pub(crate) fn project_variables(
     directory: &Path,
     files: &[PathBuf],
     outer: &Variables,
-    origin: &Node<'_>,
+    origin: &YamlNode<'_>,
 ) -> Variables {
     let mut files = files.to_vec();
     let default = directory.join(DEFAULT_NAME);
@@ -46,7 +46,7 @@ pub(crate) fn project_variables(
 pub(crate) fn read(
     file: &Path,
     format: Format,
-    origin: &Node<'_>,
+    origin: &YamlNode<'_>,
     outer: &Variables,
     target: &mut Variables,
 ) {

@@ -11,10 +11,10 @@ use mezzo_types::allows_host_path;
 
 use crate::mount::Mount;
 use crate::path_name::PathName;
-use crate::project::Project;
+use crate::project::ComposeProject;
 
 /// Returns whether a volume must stand in for a writable path.
-pub(crate) fn needs_volume(project: &Project<'_>, path: &PathName) -> bool {
+pub(crate) fn needs_volume(project: &ComposeProject<'_>, path: &PathName) -> bool {
     !path.is_of_system()
         && !is_in_use(project, path)
         && agents_allowing(project, path, false) == Some(0)
@@ -22,7 +22,7 @@ pub(crate) fn needs_volume(project: &Project<'_>, path: &PathName) -> bool {
 
 /// Warns of a mount whose data could stay behind on an agent, or that the scheduler's dry run
 /// cannot check.
-pub(crate) fn check(project: &Project<'_>, path: &PathName, mount: &Mount<'_>) {
+pub(crate) fn check(project: &ComposeProject<'_>, path: &PathName, mount: &Mount<'_>) {
     let origin = &mount.origin;
     match agents_allowing(project, path, mount.is_read_only) {
         None => origin.warn(format!(
@@ -37,7 +37,7 @@ pub(crate) fn check(project: &Project<'_>, path: &PathName, mount: &Mount<'_>) {
 }
 
 /// A host path stays a host path while its agent is missing, because a volume would start empty.
-fn is_in_use(project: &Project<'_>, path: &PathName) -> bool {
+fn is_in_use(project: &ComposeProject<'_>, path: &PathName) -> bool {
     project.deployed.host_paths().any(|used| {
         let overlaps = used.contains(path) || path.contains(&used);
         // A monitor that mounts / says nothing about the data of other services.
@@ -45,7 +45,11 @@ fn is_in_use(project: &Project<'_>, path: &PathName) -> bool {
     })
 }
 
-fn agents_allowing(project: &Project<'_>, path: &PathName, is_read_only: bool) -> Option<usize> {
+fn agents_allowing(
+    project: &ComposeProject<'_>,
+    path: &PathName,
+    is_read_only: bool,
+) -> Option<usize> {
     let agents = project.options.allowed_host_paths.as_ref()?;
     Some(agents.iter().filter(|paths| allows_host_path(paths, path.as_str(), is_read_only)).count())
 }

@@ -70,7 +70,7 @@ pub use loader::is_remote;
 pub use path_volume::Import;
 pub use planned_image::{ImageEntry, ImageSource, PlannedImage};
 pub use project::{Options, is_compose, translate};
-pub use report::{Message, Messages};
+pub use report::{KeyMessage, Messages};
 pub use route_request::{RouteRequest, RouteRequestError};
 pub use routing::{Publication, Routing};
 pub use service_images::RegistryImage;

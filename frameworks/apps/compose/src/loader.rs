@@ -13,10 +13,10 @@ use std::path::{Path, PathBuf};
 
 use serde_json::{Map, Value};
 
-use crate::context::Context;
+use crate::context::FileContext;
 use crate::document::Document;
 use crate::merge::merge;
-use crate::node::Node;
+use crate::node::YamlNode;
 use crate::path_name::PathName;
 use crate::report::{EXTENSION, Report};
 use crate::variables::Variables;
@@ -57,7 +57,7 @@ impl<'a> Loader<'a> {
     }
 
     /// Merges the documents in their order. The result has no variables, `include` or `extends`.
-    pub fn load(&mut self, documents: Vec<Document>, context: &Context<'_>) -> Option<Value> {
+    pub fn load(&mut self, documents: Vec<Document>, context: &FileContext<'_>) -> Option<Value> {
         let mut project = Value::Null;
         for mut document in documents {
             context.resolve(&mut document.value, self.report);
@@ -69,9 +69,9 @@ impl<'a> Loader<'a> {
     }
 
     /// Replaces `include` with the included projects. The document's own settings override them.
-    fn include(&mut self, document: &mut Document, context: &Context<'_>) -> Option<()> {
+    fn include(&mut self, document: &mut Document, context: &FileContext<'_>) -> Option<()> {
         let list = take(&mut document.value, "include");
-        let list = Node { value: &list, path: document.locate("include"), report: self.report };
+        let list = YamlNode { value: &list, path: document.locate("include"), report: self.report };
 
         let mut sections = Map::new();
         for entry in list.items() {
@@ -86,7 +86,7 @@ impl<'a> Loader<'a> {
     }
 
     /// Loads an item of `include`, which has its own directory and variables.
-    fn included_project(&mut self, entry: &Node<'_>, outer: &Context<'_>) -> Option<Value> {
+    fn included_project(&mut self, entry: &YamlNode<'_>, outer: &FileContext<'_>) -> Option<Value> {
         let mut paths = entry.clone();
         let mut directory = None;
         let mut env_files = Vec::new();
@@ -110,7 +110,7 @@ impl<'a> Loader<'a> {
         let env_files = Vec::from_iter(env_files.iter().map(|text| on_disk(&outer.path(text))));
         let variables =
             env_file::project_variables(&on_disk(&directory), &env_files, outer.variables, entry);
-        let context = Context { directory, variables: &variables };
+        let context = FileContext { directory, variables: &variables };
 
         self.enter(first.to_string(), entry)?;
         let mut project = self.load(documents, &context)?;
@@ -121,7 +121,7 @@ impl<'a> Loader<'a> {
     }
 
     /// Resolves `extends` in all services of a document.
-    fn extend(&mut self, document: &mut Document, context: &Context<'_>) -> Option<()> {
+    fn extend(&mut self, document: &mut Document, context: &FileContext<'_>) -> Option<()> {
         let services = document.value["services"].as_object().into_iter().flat_map(Map::keys);
         for name in Vec::from_iter(services.cloned()) {
             document.value["services"][&name] = self.service(document, &name, context)?;
@@ -130,7 +130,12 @@ impl<'a> Loader<'a> {
     }
 
     /// Returns a service, merged into the service that it extends.
-    fn service(&mut self, document: &Document, name: &str, context: &Context<'_>) -> Option<Value> {
+    fn service(
+        &mut self,
+        document: &Document,
+        name: &str,
+        context: &FileContext<'_>,
+    ) -> Option<Value> {
         let mut service = document.value["services"][name].clone();
         let extends = take(&mut service, "extends");
         if extends.is_null() {
@@ -138,7 +143,7 @@ impl<'a> Loader<'a> {
         }
 
         let path = document.locate(&format!("services.{name}.extends"));
-        let extends = Node { value: &extends, path, report: self.report };
+        let extends = YamlNode { value: &extends, path, report: self.report };
         let mut base_name = extends.clone();
         let mut file = None;
         if extends.value.is_object() {
@@ -166,8 +171,8 @@ impl<'a> Loader<'a> {
     fn base_service(
         &mut self,
         document: &Document,
-        reference: &Node<'_>,
-        context: &Context<'_>,
+        reference: &YamlNode<'_>,
+        context: &FileContext<'_>,
     ) -> Option<Value> {
         let name = reference.text()?;
         let Some(service) = document.value["services"].get(&name) else {
@@ -183,15 +188,15 @@ impl<'a> Loader<'a> {
     /// Reads the `file` of `extends`, which has its own directory but the same variables.
     fn extended_file<'b>(
         &mut self,
-        file: &Node<'_>,
-        outer: &Context<'b>,
-    ) -> Option<(Document, Context<'b>)> {
+        file: &YamlNode<'_>,
+        outer: &FileContext<'b>,
+    ) -> Option<(Document, FileContext<'b>)> {
         let name = file.text()?;
         let Ok([mut document]) = <[Document; 1]>::try_from(self.read(&name, file, outer)?) else {
             return file.fail(format!("{name} must have exactly one YAML document"));
         };
 
-        let context = Context { directory: outer.path(&name).join(".."), ..*outer };
+        let context = FileContext { directory: outer.path(&name).join(".."), ..*outer };
         context.resolve(&mut document.value, self.report);
         Some((document, context))
     }
@@ -200,8 +205,8 @@ impl<'a> Loader<'a> {
     fn read(
         &mut self,
         name: &str,
-        origin: &Node<'_>,
-        context: &Context<'_>,
+        origin: &YamlNode<'_>,
+        context: &FileContext<'_>,
     ) -> Option<Vec<Document>> {
         if is_remote(name) {
             return origin.fail(format!("{name} is remote; download it, and name the local file"));
@@ -239,7 +244,7 @@ impl<'a> Loader<'a> {
     }
 
     /// Adds a file or service to the chain.
-    fn enter(&mut self, link: String, origin: &Node<'_>) -> Option<()> {
+    fn enter(&mut self, link: String, origin: &YamlNode<'_>) -> Option<()> {
         if let Some(start) = self.chain.iter().position(|other| *other == link) {
             let cycle = self.chain[start..].join(" -> ");
             return origin.fail(format!("forms the cycle {cycle} -> {link}; remove one reference"));
@@ -254,7 +259,7 @@ impl<'a> Loader<'a> {
         Some(())
     }
 
-    fn count_bytes(&mut self, value: &Value, origin: &Node<'_>) -> Option<()> {
+    fn count_bytes(&mut self, value: &Value, origin: &YamlNode<'_>) -> Option<()> {
         self.bytes += value.to_string().len();
         if self.bytes > BYTES_MAX {
             return origin.fail(format!(
@@ -267,8 +272,8 @@ impl<'a> Loader<'a> {
 }
 
 /// Adds the services, volumes and other entries of an included project to `sections`.
-fn import(sections: &mut Map<String, Value>, project: &Value, origin: &Node<'_>) -> Option<()> {
-    for (key, section) in (Node { value: project, ..origin.clone() }).entries() {
+fn import(sections: &mut Map<String, Value>, project: &Value, origin: &YamlNode<'_>) -> Option<()> {
+    for (key, section) in (YamlNode { value: project, ..origin.clone() }).entries() {
         if key == EXTENSION && section.is_set() {
             return origin.fail(format!(
                 "has a top-level {EXTENSION}; move its settings to the main file, or to the services"
@@ -281,7 +286,7 @@ fn import(sections: &mut Map<String, Value>, project: &Value, origin: &Node<'_>)
         let imported = sections.entry(&key).or_insert(Map::new().into());
         for (name, entry) in section.entries() {
             // Two projects may include the same file, or declare the same network.
-            let known = Node { value: &imported[&name], ..entry.clone() };
+            let known = YamlNode { value: &imported[&name], ..entry.clone() };
             if !known.is_set() {
                 imported[&name] = entry.value.clone();
             } else if entry.is_set() && entry.value != known.value {

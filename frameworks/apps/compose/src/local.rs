@@ -39,7 +39,7 @@ pub(crate) struct Tree {
 }
 
 /// A file or directory in a copied path.
-pub(crate) struct Entry {
+pub(crate) struct CopiedEntry {
     pub source: PathBuf,
     /// The path in the container.
     pub target: String,
@@ -94,11 +94,11 @@ pub(crate) fn walk(
     target: &str,
     is_covered: impl Fn(&str) -> bool,
     entries_max: usize,
-) -> Result<Vec<Entry>, LocalError> {
+) -> Result<Vec<CopiedEntry>, LocalError> {
     let root = match source.canonicalize() {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             let source = source.to_owned();
-            return Ok(vec![Entry { source, target: target.to_owned(), children: Some(0) }]);
+            return Ok(vec![CopiedEntry { source, target: target.to_owned(), children: Some(0) }]);
         }
         root => root.map_err(unreadable(source))?,
     };
@@ -118,7 +118,7 @@ pub(crate) fn walk(
         }
 
         if !path.is_dir() {
-            entries.push(Entry { source: path, target, children: None });
+            entries.push(CopiedEntry { source: path, target, children: None });
             continue;
         }
 
@@ -130,7 +130,7 @@ pub(crate) fn walk(
 
         pending
             .extend(names.iter().rev().map(|name| (path.join(name), format!("{target}/{name}"))));
-        entries.push(Entry { source: path, target, children: Some(names.len()) });
+        entries.push(CopiedEntry { source: path, target, children: Some(names.len()) });
     }
     Ok(entries)
 }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use crate::node::Node;
+use crate::node::YamlNode;
 use crate::report::Report;
 
 /// Merges `later` into `base`. Both values are at `path` in their documents.
@@ -57,7 +57,7 @@ fn replaces(base: &Value, later: &Value, path: &[&str]) -> bool {
 
 /// Rewrites a setting that has several notations in the notation that can be merged.
 pub(crate) fn normalize(value: &mut Value, path: &[&str], report: &Report) {
-    let node = Node { value, path: path.join("."), report };
+    let node = YamlNode { value, path: path.join("."), report };
     *value = match (path, node.value) {
         (
             ["services", _, "environment" | "labels" | "annotations" | "sysctls"]
@@ -86,12 +86,12 @@ pub(crate) fn normalize(value: &mut Value, path: &[&str], report: &Report) {
 }
 
 /// Turns a list of names into a mapping in which each name has `settings`.
-fn with_settings(names: &Node<'_>, settings: &Value) -> Value {
+fn with_settings(names: &YamlNode<'_>, settings: &Value) -> Value {
     names.texts().into_iter().map(|name| (name, settings.clone())).collect()
 }
 
 /// Turns a mapping from hosts to their addresses into a list of `HOST=ADDRESS`.
-fn host_list(hosts: &Node<'_>) -> Value {
+fn host_list(hosts: &YamlNode<'_>) -> Value {
     let mut items = Vec::new();
     for (host, addresses) in hosts.entries() {
         items.extend(addresses.texts().iter().map(|address| format!("{host}={address}")));

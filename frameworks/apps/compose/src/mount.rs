@@ -3,7 +3,7 @@
 use mezzo_apps_model::{PathId, ProjectMount, VolumeMode};
 use mezzo_types::is_time_zone_file;
 
-use crate::node::Node;
+use crate::node::YamlNode;
 
 /// The modes by which no mount of a container reaches the host.
 const PROPAGATIONS: [&str; 4] = ["private", "rprivate", "slave", "rslave"];
@@ -12,8 +12,8 @@ const SATISFIED_OPTIONS: [&str; 6] = ["rw", "z", "Z", "cached", "delegated", "co
 
 #[derive(Clone)]
 pub(crate) struct Mount<'a> {
-    pub origin: Node<'a>,
-    pub source: Source,
+    pub origin: YamlNode<'a>,
+    pub source: MountSource,
     pub target: String,
     pub is_read_only: bool,
     pub subpath: Option<String>,
@@ -22,7 +22,7 @@ pub(crate) struct Mount<'a> {
 }
 
 #[derive(Clone)]
-pub(crate) enum Source {
+pub(crate) enum MountSource {
     Anonymous,
     /// The anonymous volume of another service.
     AnonymousOf(PathId),
@@ -38,30 +38,30 @@ pub(crate) enum Source {
     Device(String),
 }
 
-impl Source {
-    fn of_path(path: String) -> Source {
+impl MountSource {
+    fn of_path(path: String) -> MountSource {
         match path.as_str() {
-            "/dev/null" | "/dev/zero" | "/dev/random" | "/dev/urandom" => Source::Device(path),
-            _ if is_time_zone_file(&path) => Source::TimeZone(path),
-            _ if path.ends_with("docker.sock") => Source::DockerSocket,
-            _ => Source::Path(path),
+            "/dev/null" | "/dev/zero" | "/dev/random" | "/dev/urandom" => MountSource::Device(path),
+            _ if is_time_zone_file(&path) => MountSource::TimeZone(path),
+            _ if path.ends_with("docker.sock") => MountSource::DockerSocket,
+            _ => MountSource::Path(path),
         }
     }
 }
 
 impl<'a> Mount<'a> {
     /// Returns the valid mounts of a service.
-    pub fn all(service: &Node<'a>) -> Vec<Mount<'a>> {
+    pub fn all(service: &YamlNode<'a>) -> Vec<Mount<'a>> {
         service.get("volumes").items().iter().filter_map(Mount::read).collect()
     }
 
-    pub fn read(item: &Node<'a>) -> Option<Mount<'a>> {
+    pub fn read(item: &YamlNode<'a>) -> Option<Mount<'a>> {
         if item.value.is_object() { Mount::long(item) } else { Mount::short(item) }
     }
 
     fn new(
-        origin: &Node<'a>,
-        source: Source,
+        origin: &YamlNode<'a>,
+        source: MountSource,
         target: &str,
         is_read_only: bool,
     ) -> Option<Mount<'a>> {
@@ -80,13 +80,13 @@ impl<'a> Mount<'a> {
         })
     }
 
-    fn short(item: &Node<'a>) -> Option<Mount<'a>> {
+    fn short(item: &YamlNode<'a>) -> Option<Mount<'a>> {
         let text = item.text()?;
         // As in Docker, a single letter before a colon is a drive of Windows.
         let has_drive =
             matches!(text.as_bytes(), [letter, b':', ..] if letter.is_ascii_alphabetic());
         let Some((colon, _)) = text.match_indices(':').nth(usize::from(has_drive)) else {
-            return Mount::new(item, Source::Anonymous, &text, false);
+            return Mount::new(item, MountSource::Anonymous, &text, false);
         };
 
         let name = text[..colon].to_owned();
@@ -106,11 +106,11 @@ impl<'a> Mount<'a> {
         }
 
         let is_path = has_drive || name.starts_with(['.', '/', '~', '\\']);
-        let source = if is_path { Source::of_path(name) } else { Source::Named(name) };
+        let source = if is_path { MountSource::of_path(name) } else { MountSource::Named(name) };
         Some(Mount { no_copy, ..Mount::new(item, source, target, is_read_only)? })
     }
 
-    fn long(item: &Node<'a>) -> Option<Mount<'a>> {
+    fn long(item: &YamlNode<'a>) -> Option<Mount<'a>> {
         let bind = item.get("bind");
         bind.get("propagation").choice(&PROPAGATIONS);
         bind.get("recursive").choice(&["enabled", "readonly"]);
@@ -135,11 +135,11 @@ impl<'a> Mount<'a> {
         let is_read_only = item.get("read_only").is_true();
         let name = item.get("source");
         let source = match item.get("type").required().choice(&["volume", "bind", "tmpfs"])? {
-            "volume" => name.text().map_or(Source::Anonymous, Source::Named),
-            "bind" => Source::of_path(name.required().text()?),
-            _ => Source::Tmpfs(size.into_iter().chain(mode).collect()),
+            "volume" => name.text().map_or(MountSource::Anonymous, MountSource::Named),
+            "bind" => MountSource::of_path(name.required().text()?),
+            _ => MountSource::Tmpfs(size.into_iter().chain(mode).collect()),
         };
-        if !matches!(source, Source::Named(_)) {
+        if !matches!(source, MountSource::Named(_)) {
             volume.refuse(&["subpath"], "use it only with a named volume");
         }
         Some(Mount { subpath, no_copy, ..Mount::new(item, source, &target?, is_read_only)? })
@@ -156,7 +156,7 @@ impl<'a> Mount<'a> {
     }
 
     pub fn is_of(&self, volume: &str) -> bool {
-        matches!(&self.source, Source::Named(name) if name == volume)
+        matches!(&self.source, MountSource::Named(name) if name == volume)
     }
 
     pub fn mode(&self) -> VolumeMode {

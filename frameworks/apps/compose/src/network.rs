@@ -13,8 +13,8 @@ use mezzo_apps_model::is_segment_name;
 use mezzo_types::SEGMENT_BYTES_MAX;
 
 use crate::content::external_and_name;
-use crate::node::Node;
-use crate::project::Project;
+use crate::node::YamlNode;
+use crate::project::ComposeProject;
 
 #[derive(Default)]
 pub(crate) struct ProjectNetwork {
@@ -25,7 +25,7 @@ pub(crate) struct ProjectNetwork {
 
 impl ProjectNetwork {
     /// `is_copy` is true with `--group`, which makes a copy of the project, such as staging.
-    pub fn read(node: Node<'_>, is_copy: bool) -> ProjectNetwork {
+    pub fn read(node: YamlNode<'_>, is_copy: bool) -> ProjectNetwork {
         // The cluster network does the work of these drivers.
         if !matches!(node.get("driver").text().as_deref(), None | Some("bridge" | "overlay")) {
             node.refuse(&["driver"], "use bridge or overlay, or `network_mode: host`");
@@ -55,7 +55,7 @@ impl ProjectNetwork {
     }
 
     /// Returns Docker's name of the network, by which other projects can join it.
-    pub fn segment(&self, key: &str, project: &Project<'_>) -> String {
+    pub fn segment(&self, key: &str, project: &ComposeProject<'_>) -> String {
         match &self.name {
             Some(name) => name.clone(),
             None if self.is_external => key.to_owned(),
@@ -65,7 +65,7 @@ impl ProjectNetwork {
 }
 
 /// Refuses the options that ask for a protection. The other options tune Docker's bridge.
-fn check_driver_options(options: &Node<'_>) {
+fn check_driver_options(options: &YamlNode<'_>) {
     for (key, option) in options.entries() {
         let is_off = || matches!(option.text().as_deref(), Some("false" | "0"));
         let remedy = match key.trim_start_matches("com.docker.network.bridge.") {

@@ -12,13 +12,13 @@ use serde_json::Value;
 use crate::report::{Report, child_path};
 
 #[derive(Clone)]
-pub(crate) struct Node<'a> {
+pub(crate) struct YamlNode<'a> {
     pub value: &'a Value,
     pub path: String,
     pub report: &'a Report,
 }
 
-impl<'a> Node<'a> {
+impl<'a> YamlNode<'a> {
     /// Reports only the first error of a value, because further errors follow from it.
     pub fn error(&self, text: impl Display) {
         if !self.report.has_error(&self.path) {
@@ -48,7 +48,7 @@ impl<'a> Node<'a> {
 
     /// Returns the value of `key`, which thereby counts as known. So get all keys of a mapping
     /// before an early return.
-    pub fn get(&self, key: &'static str) -> Node<'a> {
+    pub fn get(&self, key: &'static str) -> YamlNode<'a> {
         match self.value {
             Value::Object(fields) => self.report.mark_read(&self.path, fields, key),
             Value::Null => {}
@@ -58,12 +58,12 @@ impl<'a> Node<'a> {
     }
 
     /// Like [`get`](Self::get), but the mapping's other keys are not reported as unknown.
-    pub fn peek(&self, key: &str) -> Node<'a> {
+    pub fn peek(&self, key: &str) -> YamlNode<'a> {
         self.child(key, &self.value[key])
     }
 
     /// Returns `other` if this value is missing. Both are notations of one setting.
-    pub fn or(self, other: Node<'a>) -> Node<'a> {
+    pub fn or(self, other: YamlNode<'a>) -> YamlNode<'a> {
         if self.value.is_null() {
             return other;
         }
@@ -73,7 +73,7 @@ impl<'a> Node<'a> {
         self
     }
 
-    pub fn required(self) -> Node<'a> {
+    pub fn required(self) -> YamlNode<'a> {
         if self.value.is_null() {
             self.error("is missing");
         }
@@ -89,22 +89,23 @@ impl<'a> Node<'a> {
 
     /// Warns about each of `keys` that is set.
     pub fn ignore(&self, keys: &[&'static str], reason: &str) {
-        for node in keys.iter().map(|key| self.get(key)).filter(Node::is_set) {
+        for node in keys.iter().map(|key| self.get(key)).filter(YamlNode::is_set) {
             node.warn(format!("has no effect, because {reason}"));
         }
     }
 
     /// Reports an error for each of `keys` that is set.
     pub fn refuse(&self, keys: &[&'static str], remedy: &str) {
-        for node in keys.iter().map(|key| self.get(key)).filter(Node::is_set) {
+        for node in keys.iter().map(|key| self.get(key)).filter(YamlNode::is_set) {
             node.error(format!("is not supported; {remedy}"));
         }
     }
 
     /// Returns the items of a list. A single string counts as a list.
-    pub fn items(&self) -> Vec<Node<'a>> {
+    pub fn items(&self) -> Vec<YamlNode<'a>> {
         let item = |(index, value)| {
-            Node { value, path: format!("{}[{index}]", self.path), report: self.report }.required()
+            YamlNode { value, path: format!("{}[{index}]", self.path), report: self.report }
+                .required()
         };
         match self.value {
             Value::Null => Vec::new(),
@@ -116,7 +117,7 @@ impl<'a> Node<'a> {
 
     /// Returns the entries of a mapping whose keys the user chooses. They are sorted, so that their
     /// order restarts nothing.
-    pub fn entries(&self) -> Vec<(String, Node<'a>)> {
+    pub fn entries(&self) -> Vec<(String, YamlNode<'a>)> {
         let mut entries = match self.value {
             Value::Null => Vec::new(),
             Value::Object(fields) => {
@@ -129,11 +130,12 @@ impl<'a> Node<'a> {
     }
 
     /// Reads a list of names, or a mapping from names to their settings.
-    pub fn names(&self) -> Vec<(String, Node<'a>)> {
+    pub fn names(&self) -> Vec<(String, YamlNode<'a>)> {
         if self.value.is_object() {
             return self.entries();
         }
-        let named = |item: Node<'a>| Some((item.text()?, Node { value: &Value::Null, ..item }));
+        let named =
+            |item: YamlNode<'a>| Some((item.text()?, YamlNode { value: &Value::Null, ..item }));
         self.items().into_iter().filter_map(named).collect()
     }
 
@@ -161,7 +163,7 @@ impl<'a> Node<'a> {
     }
 
     pub fn texts(&self) -> Vec<String> {
-        self.items().iter().filter_map(Node::text).collect()
+        self.items().iter().filter_map(YamlNode::text).collect()
     }
 
     /// Converts a scalar. `expected` describes the valid values.
@@ -216,8 +218,8 @@ impl<'a> Node<'a> {
         })
     }
 
-    fn child(&self, key: &str, value: &'a Value) -> Node<'a> {
-        Node { value, path: child_path(&self.path, key), report: self.report }
+    fn child(&self, key: &str, value: &'a Value) -> YamlNode<'a> {
+        YamlNode { value, path: child_path(&self.path, key), report: self.report }
     }
 }
 

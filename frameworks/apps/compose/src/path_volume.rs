@@ -24,9 +24,9 @@ use mezzo_apps_model::{ConfigFile, Delivery};
 
 use crate::Translation;
 use crate::local::{self, LocalError, Tree};
-use crate::node::Node;
+use crate::node::YamlNode;
 use crate::path_name::PathName;
-use crate::project::Project;
+use crate::project::ComposeProject;
 
 /// Git cannot store an empty directory, so a directory for data often has such a file.
 const PLACEHOLDERS: [&str; 3] = [".gitkeep", ".gitignore", ".keep"];
@@ -50,10 +50,10 @@ pub struct Import {
 
 /// The local side of a path that holds data.
 pub(crate) struct LocalSource<'a> {
-    pub project: &'a Project<'a>,
+    pub project: &'a ComposeProject<'a>,
     pub path: &'a PathName,
     /// The mount that gets the messages.
-    pub origin: &'a Node<'a>,
+    pub origin: &'a YamlNode<'a>,
     /// All paths that the services mount.
     pub mounted: &'a [&'a PathName],
     /// All top paths of data.

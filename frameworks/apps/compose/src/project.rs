@@ -8,7 +8,7 @@ use mezzo_proto::v1::AllowedHostPath;
 use serde_json::Value;
 
 use crate::content::Content;
-use crate::context::Context;
+use crate::context::FileContext;
 use crate::data_paths::DataPaths;
 use crate::deployed::Deployed;
 use crate::document::Document;
@@ -16,7 +16,7 @@ use crate::label::{self, label};
 use crate::loader::Loader;
 use crate::local::{self, Tree};
 use crate::network::ProjectNetwork;
-use crate::node::Node;
+use crate::node::YamlNode;
 use crate::path_name::PathName;
 use crate::report::{EXTENSION, Report};
 use crate::variables::{Scope, Variables};
@@ -65,7 +65,7 @@ pub struct Options {
 }
 
 /// The parts of a file that services refer to.
-pub(crate) struct Project<'a> {
+pub(crate) struct ComposeProject<'a> {
     /// The prefix of the names of volumes and networks.
     pub name: String,
     pub group: PathId,
@@ -75,7 +75,7 @@ pub(crate) struct Project<'a> {
     /// The services of all profiles.
     pub all_services: &'a Value,
     /// The services of the active profiles.
-    pub services: BTreeMap<String, Node<'a>>,
+    pub services: BTreeMap<String, YamlNode<'a>>,
     pub networks: BTreeMap<String, ProjectNetwork>,
     pub volumes: BTreeMap<String, NamedVolume<'a>>,
     pub secrets: BTreeMap<String, Content<'a>>,
@@ -104,19 +104,19 @@ pub fn translate(documents: Vec<Value>, options: &Options) -> Translation {
     variables.insert(PROJECT_VARIABLE.to_owned(), name.clone());
 
     let mut loader = Loader::new(&options.directory, report);
-    let context = Context { directory: PathName::new("."), variables: &variables };
+    let context = FileContext { directory: PathName::new("."), variables: &variables };
     let Some(document) = loader.load(documents, &context) else {
         return Translation { messages: report.finish(), ..Translation::default() };
     };
 
-    let root = Node { value: &document, path: String::new(), report };
+    let root = YamlNode { value: &document, path: String::new(), report };
     root.refuse(&["models"], "run the model as a service");
     // The specification gives the version no meaning.
     root.get("version");
 
     let services = root.get("services");
     let group = group(&name, options, &root.get("name"));
-    let project = Project {
+    let project = ComposeProject {
         deployed: Deployed::of(&group, options),
         group,
         services: active_services(&services, options, &variables),
@@ -139,7 +139,7 @@ pub fn translate(documents: Vec<Value>, options: &Options) -> Translation {
     Translation { is_unnamed, messages, referenced_files: loader.into_files(), ..translation }
 }
 
-fn translate_services(project: &Project<'_>, services: &Node<'_>) -> Translation {
+fn translate_services(project: &ComposeProject<'_>, services: &YamlNode<'_>) -> Translation {
     let mut translation = Translation { group: project.group.clone(), ..Translation::default() };
     let data = DataPaths::find(project, services, &mut translation);
 
@@ -169,7 +169,7 @@ fn translate_services(project: &Project<'_>, services: &Node<'_>) -> Translation
     translation
 }
 
-impl Project<'_> {
+impl ComposeProject<'_> {
     pub fn id_of(&self, service: &str) -> Option<PathId> {
         self.group.join(&self.label_of(service)).ok().filter(|id| *id != self.group)
     }
@@ -217,7 +217,7 @@ impl Project<'_> {
         self.options.empty.iter().any(|text| self.path_name(text) == *path)
     }
 
-    pub fn refuse_missing_file(&self, path: &PathName, origin: &Node<'_>) {
+    pub fn refuse_missing_file(&self, path: &PathName, origin: &YamlNode<'_>) {
         if path.looks_like_file() && !self.local_path(path.as_str()).exists() {
             origin.error(format!(
                 "{path} is missing, and looks like a file; create the file or the directory"
@@ -226,7 +226,7 @@ impl Project<'_> {
     }
 
     /// Lists the files of `tree` in `output`, and warns about those that look like secrets.
-    pub fn record_uploads(&self, tree: &Tree, origin: &Node<'_>, output: &mut Translation) {
+    pub fn record_uploads(&self, tree: &Tree, origin: &YamlNode<'_>, output: &mut Translation) {
         for (source, file) in &tree.files {
             self.warn_if_confidential(source, &file.content, origin);
             output.uploads.insert(source.clone());
@@ -234,7 +234,7 @@ impl Project<'_> {
     }
 
     /// Warns if the copied file `source` looks like a secret.
-    pub fn warn_if_confidential(&self, source: &Path, content: &str, origin: &Node<'_>) {
+    pub fn warn_if_confidential(&self, source: &Path, content: &str, origin: &YamlNode<'_>) {
         let mut secrets = self.secrets.values().filter_map(|secret| secret.file.as_ref());
         if content.contains("PRIVATE KEY-----")
             || source.ends_with(".env")
@@ -247,7 +247,7 @@ impl Project<'_> {
 
 fn read_variables(options: &Options, report: &Report) -> Variables {
     let Options { directory, env_files, environment, .. } = options;
-    let origin = Node { value: &Value::Null, path: "--env-file".to_owned(), report };
+    let origin = YamlNode { value: &Value::Null, path: "--env-file".to_owned(), report };
     env_file::project_variables(directory, env_files, environment, &origin)
 }
 
@@ -271,7 +271,7 @@ fn project_name(chosen: Option<String>, options: &Options) -> String {
 }
 
 /// A project that has the name of the user's role gets the role's group, and not `/shop/shop`.
-fn group(name: &str, options: &Options, origin: &Node<'_>) -> PathId {
+fn group(name: &str, options: &Options, origin: &YamlNode<'_>) -> PathId {
     let path = options.group.clone().unwrap_or_else(|| project_label(name, options));
     match options.base.join(&path) {
         _ if name.is_empty() => {
@@ -298,10 +298,10 @@ fn project_label(name: &str, options: &Options) -> String {
 }
 
 fn active_services<'a>(
-    services: &Node<'a>,
+    services: &YamlNode<'a>,
     options: &Options,
     variables: &Variables,
-) -> BTreeMap<String, Node<'a>> {
+) -> BTreeMap<String, YamlNode<'a>> {
     let mut wanted = Vec::from_iter(options.profiles.iter().map(String::as_str));
     if wanted.is_empty()
         && let Some(list) = variables.get("COMPOSE_PROFILES")
@@ -309,7 +309,7 @@ fn active_services<'a>(
         wanted.extend(list.split(',').map(str::trim).filter(|name| !name.is_empty()));
     }
 
-    let is_active = |node: &Node<'_>| {
+    let is_active = |node: &YamlNode<'_>| {
         let profiles = node.peek("profiles").texts();
         let selects = |name: &&str| *name == "*" || profiles.iter().any(|profile| profile == name);
         profiles.is_empty() || wanted.iter().any(selects)
@@ -317,6 +317,6 @@ fn active_services<'a>(
     services.entries().into_iter().filter(|(_, node)| is_active(node)).collect()
 }
 
-fn section<'a, T>(node: &Node<'a>, read: impl Fn(Node<'a>) -> T) -> BTreeMap<String, T> {
+fn section<'a, T>(node: &YamlNode<'a>, read: impl Fn(YamlNode<'a>) -> T) -> BTreeMap<String, T> {
     node.entries().into_iter().map(|(name, entry)| (name, read(entry))).collect()
 }

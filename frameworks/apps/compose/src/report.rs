@@ -17,13 +17,13 @@ pub(crate) const EXTENSION: &str = "x-mezzo";
 
 /// A sentence about one key of a file.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Message {
+pub struct KeyMessage {
     /// Path such as `services.web.ports[0]`.
     pub path: String,
     pub text: String,
 }
 
-impl fmt::Display for Message {
+impl fmt::Display for KeyMessage {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(formatter, "{}: {}", self.path, self.text)
     }
@@ -33,9 +33,9 @@ impl fmt::Display for Message {
 #[derive(Clone, Debug, Default)]
 pub struct Messages {
     /// The reasons why the file must not be applied.
-    pub errors: BTreeSet<Message>,
+    pub errors: BTreeSet<KeyMessage>,
     /// The differences from Docker on which the user can act.
-    pub warnings: BTreeSet<Message>,
+    pub warnings: BTreeSet<KeyMessage>,
     /// The names of the file's services, which may contain dots.
     pub(crate) services: BTreeSet<String>,
 }
@@ -52,9 +52,9 @@ impl Messages {
     }
 
     /// Joins the messages that have the same text, in the order of their first paths.
-    fn lines(&self, messages: &BTreeSet<Message>) -> Vec<String> {
+    fn lines(&self, messages: &BTreeSet<KeyMessage>) -> Vec<String> {
         let mut by_text: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-        for Message { path, text } in messages {
+        for KeyMessage { path, text } in messages {
             by_text.entry(text).or_default().push(path);
         }
 
@@ -186,6 +186,6 @@ pub(crate) fn child_path(parent: &str, key: &str) -> String {
     if parent.is_empty() { key.to_owned() } else { format!("{parent}.{key}") }
 }
 
-fn message(path: &str, text: impl fmt::Display) -> Message {
-    Message { path: path.to_owned(), text: text.to_string() }
+fn message(path: &str, text: impl fmt::Display) -> KeyMessage {
+    KeyMessage { path: path.to_owned(), text: text.to_string() }
 }

@@ -10,7 +10,7 @@ use mezzo_apps_model::routing::ProjectRouting;
 use mezzo_apps_model::{PathId, Protocol};
 
 use crate::RouteRequest;
-use crate::project::Project;
+use crate::project::ComposeProject;
 use crate::report::Report;
 
 /// The usual ports of web servers. They only choose the example in a message.
@@ -61,7 +61,7 @@ pub(crate) struct PrivatePort {
 
 impl Routing {
     /// Reports the flags that name no active service.
-    pub(crate) fn check_services(&self, project: &Project<'_>, report: &Report) {
+    pub(crate) fn check_services(&self, project: &ComposeProject<'_>, report: &Report) {
         for (flag, requests) in [("--route", &self.added), ("--route-rm", &self.removed)] {
             for RouteRequest { service, .. } in requests {
                 if !project.services.contains_key(service) {

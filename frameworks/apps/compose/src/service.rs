@@ -37,24 +37,24 @@ mod volumes_from;
 
 use std::collections::BTreeSet;
 
-use mezzo_apps_model::{AppDefinition, ConfigFile, Network, Patch, PathId, Volume};
+use mezzo_apps_model::{AppDefinition, ConfigFile, ContainerVolume, Network, Patch, PathId};
 use serde_json::Value;
 
 use self::copies::LocalCopy;
 use crate::Translation;
 use crate::data_paths::DataPaths;
 use crate::local::Tree;
-use crate::node::Node;
+use crate::node::YamlNode;
 use crate::origins::Origins;
-use crate::project::Project;
+use crate::project::ComposeProject;
 use crate::report::EXTENSION;
 
 /// A service, and its definition so far.
 struct Service<'a> {
-    project: &'a Project<'a>,
+    project: &'a ComposeProject<'a>,
     data: &'a DataPaths,
     name: &'a str,
-    node: &'a Node<'a>,
+    node: &'a YamlNode<'a>,
     definition: AppDefinition,
     output: &'a mut Translation,
     /// True if an instance has a port or data that its replacement cannot use at the same time. The
@@ -66,11 +66,11 @@ struct Service<'a> {
 
 /// Adds the definition of a service, its secrets and its local files to `output`.
 pub(crate) fn translate<'a>(
-    project: &'a Project<'a>,
+    project: &'a ComposeProject<'a>,
     data: &'a DataPaths,
     name: &'a str,
     id: &PathId,
-    node: &'a Node<'a>,
+    node: &'a YamlNode<'a>,
     output: &'a mut Translation,
 ) {
     // The empty aliases make the JSON contain `mezzo`; otherwise the scheduler would keep the
@@ -119,7 +119,7 @@ pub(crate) fn translate<'a>(
 }
 
 impl Service<'_> {
-    fn add_volume(&mut self, volume: Volume) {
+    fn add_volume(&mut self, volume: ContainerVolume) {
         push_unique(self.definition.container.volumes.get_or_insert_default(), volume);
     }
 

@@ -20,9 +20,9 @@ use mezzo_apps_model::{App, PathId};
 use mezzo_builds::BuiltImage;
 use serde_json::Map;
 
-use crate::node::Node;
+use crate::node::YamlNode;
 use crate::planned_image::{ImageSource, ImageUse};
-use crate::project::Project;
+use crate::project::ComposeProject;
 use crate::report::EXTENSION;
 use crate::{Translation, build};
 
@@ -42,14 +42,14 @@ pub struct RegistryImage {
 struct ServiceImage<'a> {
     name: &'a str,
     id: PathId,
-    node: &'a Node<'a>,
+    node: &'a YamlNode<'a>,
     image: Option<String>,
     pull_policy: Option<String>,
     deployed: Option<&'a App>,
 }
 
 /// Adds the builds of all services to `output`, which must have their definitions.
-pub(crate) fn plan(project: &Project<'_>, output: &mut Translation) {
+pub(crate) fn plan(project: &ComposeProject<'_>, output: &mut Translation) {
     // The file's order decides the name of a shared image, because the main service comes first.
     let names = project.all_services.as_object().into_iter().flat_map(Map::keys);
     let active = names.filter_map(|name| project.services.get_key_value(name));
@@ -124,7 +124,7 @@ fn add_registry_image(
 
 /// Returns whether `--pull` applies to the image of `services`. As with tags, a service with data
 /// keeps its image unless the flag names a service.
-fn is_pulled(project: &Project<'_>, services: &[PathId]) -> bool {
+fn is_pulled(project: &ComposeProject<'_>, services: &[PathId]) -> bool {
     let Some(names) = &project.options.pull else { return false };
     let is_named = services.iter().any(|id| names.iter().any(|name| id.has_name(name)));
     is_named || !services.iter().filter_map(|id| project.deployed.app(id)).any(App::has_data)
@@ -132,7 +132,11 @@ fn is_pulled(project: &Project<'_>, services: &[PathId]) -> bool {
 
 impl<'a> ServiceImage<'a> {
     /// Returns `None` for a service without a valid name.
-    fn read(project: &'a Project<'_>, name: &'a str, node: &'a Node<'a>) -> Option<Self> {
+    fn read(
+        project: &'a ComposeProject<'_>,
+        name: &'a str,
+        node: &'a YamlNode<'a>,
+    ) -> Option<Self> {
         let id = project.id_of(name)?;
         Some(ServiceImage {
             name,
@@ -157,7 +161,7 @@ impl<'a> ServiceImage<'a> {
     }
 
     /// Returns whether the service's `image` must not, or cannot, come from its registry.
-    fn needs_build(&self, project: &Project<'_>) -> bool {
+    fn needs_build(&self, project: &ComposeProject<'_>) -> bool {
         let options = project.options;
         let is_missing =
             self.image.as_ref().is_some_and(|own| options.missing_images.contains(own));
@@ -177,7 +181,7 @@ impl<'a> ServiceImage<'a> {
     }
 
     /// Returns whether Docker would give this service's build the name in the `image` of `user`.
-    fn provides(&self, user: &ServiceImage<'_>, project: &Project<'_>) -> bool {
+    fn provides(&self, user: &ServiceImage<'_>, project: &ComposeProject<'_>) -> bool {
         let own = self.image.clone().unwrap_or_else(|| format!("{}-{}", project.name, self.name));
         let tags = self.node.peek("build").peek("tags").texts();
         user.names(&own) || tags.iter().any(|tag| user.names(tag))

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use mezzo_apps_model::{App, COMPOSE_SERVICE_LABEL, PathId};
 
-use crate::{Message, ServiceDefinition, Translation};
+use crate::{KeyMessage, ServiceDefinition, Translation};
 
 impl Translation {
     /// Returns whether a stored app comes from a service that the file no longer has.
@@ -21,7 +21,7 @@ impl Translation {
             let problem = old.and_then(|old| self.blocked_writer(definition, old));
             let service = definition.service_name().unwrap_or_default();
             let path = format!("services.{service}.volumes");
-            self.messages.errors.extend(problem.map(|text| Message { path, text }));
+            self.messages.errors.extend(problem.map(|text| KeyMessage { path, text }));
         }
     }
 

@@ -21,7 +21,7 @@ use mezzo_apps_model::defaults::DefaultSet;
 use mezzo_apps_model::{App, Detail, Launch, Parser, Route, Settings};
 use serde_json::json;
 
-use crate::{Message, Options, Translation, translate, yaml_documents};
+use crate::{KeyMessage, Options, Translation, translate, yaml_documents};
 
 fn read_in(directory: &Path, text: &str) -> Translation {
     let options = Options { directory: directory.to_owned(), ..Options::default() };
@@ -47,7 +47,7 @@ fn app(keys: &str) -> App {
     apps(&read(&format!("services: {{a: {{image: a, {keys}}}}}"))).remove(0)
 }
 
-fn paths(messages: &BTreeSet<Message>) -> String {
+fn paths(messages: &BTreeSet<KeyMessage>) -> String {
     Vec::from_iter(messages.iter().map(|message| message.path.trim_start_matches("services.")))
         .join(" ")
 }

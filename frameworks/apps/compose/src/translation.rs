@@ -8,7 +8,7 @@ use mezzo_apps_model::{Detail, PathId, unbuilt_image};
 use crate::origins::Origins;
 use crate::planned_image::ImageUse;
 use crate::{
-    ImageSource, Import, Message, Messages, PlannedImage, Publication, RegistryImage,
+    ImageSource, Import, KeyMessage, Messages, PlannedImage, Publication, RegistryImage,
     ServiceDefinition,
 };
 
@@ -103,7 +103,7 @@ impl Translation {
             let written = format!("constraint '{written}' ");
             text = text.replace(&format!("constraint {translated} "), &written);
         }
-        self.messages.errors.insert(Message { path, text });
+        self.messages.errors.insert(KeyMessage { path, text });
     }
 
     /// Translates a path such as `/(2)/mem` or `/(/shop/web)/mem`.

@@ -10,12 +10,12 @@ use mezzo_types::parse_size;
 
 use crate::content::external_and_name;
 use crate::mount::Mount;
-use crate::node::Node;
-use crate::project::Project;
+use crate::node::YamlNode;
+use crate::project::ComposeProject;
 use crate::report::EXTENSION;
 
 pub(crate) struct NamedVolume<'a> {
-    pub node: Node<'a>,
+    pub node: YamlNode<'a>,
     /// `None` for a volume of the project.
     driver: Option<String>,
     options: Vec<(String, String)>,
@@ -26,7 +26,7 @@ pub(crate) struct NamedVolume<'a> {
 }
 
 impl<'a> NamedVolume<'a> {
-    pub fn read(node: Node<'a>) -> NamedVolume<'a> {
+    pub fn read(node: YamlNode<'a>) -> NamedVolume<'a> {
         node.accept(&["labels"]);
         let extension = node.get(EXTENSION);
 
@@ -64,7 +64,7 @@ impl<'a> NamedVolume<'a> {
     }
 
     /// Returns the volume under Docker's name, or `None` if it has no driver.
-    pub fn of_plugin(&self, key: &str, project: &Project<'_>) -> Option<ExternalVolume> {
+    pub fn of_plugin(&self, key: &str, project: &ComposeProject<'_>) -> Option<ExternalVolume> {
         let name = self.name_in_docker(key, &project.name);
         let driver = self.driver.as_ref()?.trim_end_matches(":latest");
 
@@ -81,7 +81,7 @@ impl<'a> NamedVolume<'a> {
 
     /// Keeps a copy of the project, such as staging, from the original's data. The copy would take
     /// the volume at the original's next restart.
-    fn refuse_volume_of_original(&self, name: &str, driver: &str, project: &Project<'_>) {
+    fn refuse_volume_of_original(&self, name: &str, driver: &str, project: &ComposeProject<'_>) {
         let mounts = |app: &&App| {
             app.plugin_volumes().iter().any(|volume| volume.name == name && volume.driver == driver)
         };
@@ -99,7 +99,12 @@ impl<'a> NamedVolume<'a> {
     }
 
     /// Returns the entry for a mount of a volume without a driver.
-    pub fn of_project(&self, key: &str, project: &Project<'_>, mount: &Mount<'_>) -> ProjectMount {
+    pub fn of_project(
+        &self,
+        key: &str,
+        project: &ComposeProject<'_>,
+        mount: &Mount<'_>,
+    ) -> ProjectMount {
         self.check_namesakes(key, project);
 
         ProjectMount {
@@ -112,7 +117,7 @@ impl<'a> NamedVolume<'a> {
 
     /// Refuses a file in which two of Docker's volumes get the same name within the project. A
     /// service that expects a new volume would write to the data of the other key.
-    fn check_namesakes(&self, key: &str, project: &Project<'_>) {
+    fn check_namesakes(&self, key: &str, project: &ComposeProject<'_>) {
         let name = self.name_in(project, key);
         let in_docker = self.name_in_docker(key, &project.name);
 
@@ -139,7 +144,7 @@ impl<'a> NamedVolume<'a> {
 
     /// Returns the volume's name within the project. An existing volume wins, whether it was
     /// created under Docker's name or under the key.
-    fn name_in<'b>(&'b self, project: &Project<'_>, key: &'b str) -> &'b str {
+    fn name_in<'b>(&'b self, project: &ComposeProject<'_>, key: &'b str) -> &'b str {
         // In Docker, the volume of another key has a prefix, and is thus a different volume.
         let name = self.name.as_deref().filter(|name| !project.volumes.contains_key(*name));
         let Some(name) = name else { return key };

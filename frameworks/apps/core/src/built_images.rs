@@ -1,6 +1,6 @@
 //! The images that the cluster has built: which images must stay, and which agents keep them.
 //!
-//! The calls to agents are not stored, so their disks may differ from the [`Records`] after a
+//! The calls to agents are not stored, so their disks may differ from the [`ImageRecords`] after a
 //! failover. Each leader therefore lists the images of each agent once, and again after a restart
 //! of that agent or a failed call.
 //!
@@ -44,14 +44,14 @@ use mezzo_types::{AgentId, Now, PRIMARY_ZONE};
 
 use calls::Calls;
 pub use calls::{ImageAnswer, ImageCall, ImageWork, StoredImage};
-use checks::Checks;
-use copies::Copies;
-use directory::Directory;
+use checks::HolderChecks;
+use copies::ImageCopies;
+use directory::AgentDirectory;
 pub use directory::ImageAgents;
 pub use error::ImageError;
 use expendables::Expendables;
 use keeps::Keeps;
-use records::{Record, Records};
+use records::{ImageRecord, ImageRecords};
 pub(crate) use uses::Use;
 use uses::Uses;
 pub(crate) use view::ImageView;
@@ -83,7 +83,7 @@ pub(crate) enum Doubt {
 }
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-enum Timer {
+enum ImageTimer {
     /// The end of the time for which an image waits for its first app.
     Expiry(BuiltImage),
     /// The end of a pause after failed copies.
@@ -91,12 +91,12 @@ enum Timer {
 }
 
 pub(crate) struct BuiltImages {
-    records: Records,
+    records: ImageRecords,
     uses: Uses,
-    directory: Directory,
+    directory: AgentDirectory,
     calls: Calls,
-    checks: Checks,
-    copies: Copies,
+    checks: HolderChecks,
+    copies: ImageCopies,
     keeps: Keeps,
     expendables: Expendables,
     /// The operator's limit for the images of a team. The default is a share of the disks.
@@ -113,22 +113,22 @@ pub(crate) struct BuiltImages {
     short: BTreeSet<BuiltImage>,
     /// The apps whose lost image is back.
     rescued: BTreeSet<PathId>,
-    timers: Timers<Timer>,
+    timers: Timers<ImageTimer>,
     effects: VecDeque<Effect>,
 }
 
 impl BuiltImages {
     pub fn new(config: &Config, now: Now) -> BuiltImages {
-        let mut records = Records::new();
+        let mut records = ImageRecords::new();
         records.set_bytes_max(config.image_bytes_max.unwrap_or(usize::MAX));
 
         BuiltImages {
             records,
             uses: Uses::default(),
-            directory: Directory::default(),
+            directory: AgentDirectory::default(),
             calls: Calls::default(),
-            checks: Checks::new(now),
-            copies: Copies::default(),
+            checks: HolderChecks::new(now),
+            copies: ImageCopies::default(),
             keeps: Keeps::new(),
             expendables: Expendables::default(),
             bytes_max: config.image_bytes_max,
@@ -161,7 +161,7 @@ impl BuiltImages {
             // The previous leader's clock may have been ahead.
             let grace = record.expires_at.map(|time| time.since(now.into()).min(TAKEOVER_GRACE));
             let deadline = grace.map(|grace| now.plus(grace));
-            self.timers.set(Timer::Expiry(record.image.clone()), deadline);
+            self.timers.set(ImageTimer::Expiry(record.image.clone()), deadline);
             self.changed.insert(record.image.clone());
         }
 
@@ -233,7 +233,7 @@ impl BuiltImages {
         }
 
         // The client repeats its request after a failover.
-        let is_of_task = |record: &&Record| record.task.as_ref() == Some(&request.task);
+        let is_of_task = |record: &&ImageRecord| record.task.as_ref() == Some(&request.task);
         let known = self.records.of_name(&request.role, &request.name).find(is_of_task);
         if let Some(image) = known.map(|record| record.image.clone()) {
             self.keeps.add(request, Some(image.clone()))?;
@@ -340,7 +340,7 @@ impl BuiltImages {
         if std::mem::replace(&mut self.doubt, doubt) != doubt {
             let images = Vec::from_iter(self.expendables.iter().cloned());
             for agent in
-                images.iter().filter_map(|it| self.records.get(it)).flat_map(Record::agents)
+                images.iter().filter_map(|it| self.records.get(it)).flat_map(ImageRecord::agents)
             {
                 self.expendables.renew(now, agent);
             }
@@ -405,17 +405,17 @@ impl BuiltImages {
     }
 
     fn check_holders(&mut self, now: Now, image: &BuiltImage) {
-        for agent in self.records.get(image).into_iter().flat_map(Record::agents) {
+        for agent in self.records.get(image).into_iter().flat_map(ImageRecord::agents) {
             self.checks.check_at_once(now, agent);
         }
     }
 
     fn fire_timers(&mut self, now: Now, store: &mut Store) {
         while let Some(timer) = self.timers.pop_due(now) {
-            if let Timer::Expiry(image) = &timer {
+            if let ImageTimer::Expiry(image) = &timer {
                 self.records.edit(image, store, |record| record.expires_at = None);
             }
-            let (Timer::Expiry(image) | Timer::Retry(image)) = timer;
+            let (ImageTimer::Expiry(image) | ImageTimer::Retry(image)) = timer;
             self.changed.insert(image);
         }
 
@@ -447,7 +447,7 @@ impl BuiltImages {
         let image = stored.image.clone();
         let mut record = match self.records.get(&image) {
             Some(known) => known.clone(),
-            None => Record::new(stored, now.into()),
+            None => ImageRecord::new(stored, now.into()),
         };
         if let Err(error) = self.make_room(&record, store) {
             self.calls.remove(agent.clone(), image);
@@ -469,7 +469,7 @@ impl BuiltImages {
 
     /// Removes the oldest expendable images of a team until its limits allow `record`. Removes
     /// nothing for an image that would still be too large.
-    fn make_room(&mut self, record: &Record, store: &mut Store) -> Result<(), ImageError> {
+    fn make_room(&mut self, record: &ImageRecord, store: &mut Store) -> Result<(), ImageError> {
         let role = record.image.role();
         loop {
             let room = self.records.check_bytes(record);
@@ -497,12 +497,12 @@ impl BuiltImages {
     }
 
     /// Stores a record, and gives its image time to get an app.
-    fn insert(&mut self, now: Now, mut record: Record, grace: Duration, store: &mut Store) {
+    fn insert(&mut self, now: Now, mut record: ImageRecord, grace: Duration, store: &mut Store) {
         let image = record.image.clone();
         record.expires_at = Some(Timestamp::from(now).plus(grace));
         self.records.put(record, store);
 
-        self.timers.set(Timer::Expiry(image.clone()), Some(now.plus(grace)));
+        self.timers.set(ImageTimer::Expiry(image.clone()), Some(now.plus(grace)));
         self.changed.insert(image);
     }
 
@@ -596,7 +596,7 @@ impl BuiltImages {
 
     /// Gives a listed image a record, if its role has room for that.
     fn take_over(&mut self, now: Now, stored: StoredImage, store: &mut Store) {
-        let record = Record::new(stored, now.into());
+        let record = ImageRecord::new(stored, now.into());
         if self.records.check_count(&record, store).is_ok() {
             self.insert(now, record, TAKEOVER_GRACE, store);
         }
@@ -646,7 +646,7 @@ impl BuiltImages {
     fn update_record(&mut self, image: &BuiltImage, store: &mut Store) {
         let is_used = self.uses.is_current(image);
         if is_used {
-            self.timers.set(Timer::Expiry(image.clone()), None);
+            self.timers.set(ImageTimer::Expiry(image.clone()), None);
         }
 
         self.records.edit(image, store, |record| {
@@ -666,7 +666,7 @@ impl BuiltImages {
 
     /// Returns whether an image may give way: only old releases name it, or it has waited for its
     /// first app until the next build of its name.
-    fn is_expendable(&self, record: &Record) -> bool {
+    fn is_expendable(&self, record: &ImageRecord) -> bool {
         let image = &record.image;
         let is_replaced = || {
             let mut namesakes = self.records.of_name(image.role(), image.name());
@@ -684,7 +684,7 @@ impl BuiltImages {
             && (record.expires_at.is_none() || is_replaced())
     }
 
-    fn is_needed(&self, record: &Record) -> bool {
+    fn is_needed(&self, record: &ImageRecord) -> bool {
         let image = &record.image;
         if self.expendables.contains(image) && record.holders().is_empty() {
             return false;
@@ -726,7 +726,7 @@ impl BuiltImages {
 
     fn delete(&mut self, image: &BuiltImage, store: &mut Store) {
         let Some(record) = self.records.remove(image, store) else { return };
-        self.timers.set(Timer::Expiry(image.clone()), None);
+        self.timers.set(ImageTimer::Expiry(image.clone()), None);
         self.expendables.forget(image);
         for agent in record.agents() {
             self.remove_copy(agent, image);
@@ -774,7 +774,7 @@ impl BuiltImages {
             let work = ImageWork::Copy { image: image.clone(), holders: holders.clone() };
             self.calls.add(target, work);
         }
-        self.timers.set(Timer::Retry(image.clone()), self.copies.pause(now, image));
+        self.timers.set(ImageTimer::Retry(image.clone()), self.copies.pause(now, image));
     }
 
     /// Answers the clients that wait for an image, unless its first copies are still on their way.

@@ -24,11 +24,11 @@ pub(crate) use claims::{Claims, dns_name, holders, stable_addresses};
 pub use domains::DomainError;
 pub(crate) use domains::Domains;
 use handovers::Handovers;
-use history::History;
+use history::VersionHistory;
 pub use routes::Claim;
 use routes::Routes;
-pub(crate) use routes::{NewApps, Verdict, covers};
-use usage::Usage;
+pub(crate) use routes::{NewApps, RouteVerdict, covers};
+use usage::PortUsage;
 
 use crate::context::Context;
 use crate::store::{Snapshot, Store, Table};
@@ -68,11 +68,11 @@ impl Group {
 pub struct Catalog {
     apps: BTreeMap<PathId, Arc<App>>,
     groups: BTreeMap<PathId, Group>,
-    histories: BTreeMap<PathId, History>,
+    histories: BTreeMap<PathId, VersionHistory>,
     /// Apps that only have a history, by the time of their removal.
     removed: BTreeSet<(Timestamp, PathId)>,
     claims: Claims,
-    usage: Usage,
+    usage: PortUsage,
     pub(crate) domains: Domains,
     pub(crate) routes: Routes,
     pub(crate) handovers: Handovers,
@@ -101,7 +101,7 @@ impl Catalog {
 
     /// Returns the stored versions of an app, newest first.
     pub fn versions<'a>(&'a self, app: &PathId) -> impl Iterator<Item = Timestamp> + use<'a> {
-        self.histories.get(app).into_iter().flat_map(History::versions)
+        self.histories.get(app).into_iter().flat_map(VersionHistory::versions)
     }
 
     /// Returns a stored version of an app.
@@ -129,7 +129,7 @@ impl Catalog {
         &self,
         id: &PathId,
     ) -> impl Iterator<Item = &(Timestamp, BuiltImage)> + use<'_> {
-        self.histories.get(id).into_iter().flat_map(History::built_images)
+        self.histories.get(id).into_iter().flat_map(VersionHistory::built_images)
     }
 
     /// Returns the current and the removed apps that have [`built_images`](Self::built_images).
@@ -180,7 +180,7 @@ impl Catalog {
         &self.claims
     }
 
-    pub(crate) fn usage(&self) -> &Usage {
+    pub(crate) fn usage(&self) -> &PortUsage {
         &self.usage
     }
 
@@ -192,7 +192,7 @@ impl Catalog {
             histories: BTreeMap::new(),
             removed: BTreeSet::new(),
             claims: Claims::default(),
-            usage: Usage::new(config),
+            usage: PortUsage::new(config),
             domains: Domains::restore(snapshot, routes.settings.domain.clone()),
             handovers: Handovers::restore(snapshot),
             routes,
@@ -283,7 +283,7 @@ impl Catalog {
 
         let oldest = self.removed.iter().take(excess).filter(|(_, id)| !is_in_use(id));
         for (removed_at, id) in Vec::from_iter(oldest.cloned()) {
-            for version in self.histories.remove(&id).iter().flat_map(History::times) {
+            for version in self.histories.remove(&id).iter().flat_map(VersionHistory::times) {
                 cx.store.delete(Table::Versions, version_name(&id, version));
             }
             self.drop_group_versions(&id, removed_at, &mut cx.store);
@@ -291,7 +291,12 @@ impl Catalog {
         }
     }
 
-    fn set_app(&mut self, id: &PathId, version: Timestamp, app: Option<Arc<App>>) -> &mut History {
+    fn set_app(
+        &mut self,
+        id: &PathId,
+        version: Timestamp,
+        app: Option<Arc<App>>,
+    ) -> &mut VersionHistory {
         let history = self.histories.entry(id.clone()).or_default();
         if let Some(old) = self.apps.remove(id) {
             self.claims.remove(&old);

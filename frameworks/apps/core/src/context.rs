@@ -35,7 +35,7 @@ use crate::{Config, Effect, Event, InstanceId, VolumeId};
 /// for 10,000 usual tasks.
 const ROUND_LAUNCH_BYTES_MAX: usize = 16 << 20;
 
-pub(crate) type Engine = mezzo_instances::Engine<PathId, ReservationId>;
+pub(crate) type InstanceEngine = mezzo_instances::Engine<PathId, ReservationId>;
 
 pub(crate) struct Context {
     pub config: Config,
@@ -49,7 +49,7 @@ pub(crate) struct Context {
     pub journal: Journal,
     pub outages: Outages,
     pub agents: Agents,
-    pub engine: Engine,
+    pub engine: InstanceEngine,
     /// True if the master has reported that it waits for no agent.
     pub has_all_agents: bool,
     pub last_restore: LastRestore,
@@ -96,7 +96,7 @@ impl Context {
         seed: [u64; 2],
         store: Store,
         journal: Journal,
-        engine: Engine,
+        engine: InstanceEngine,
     ) -> Context {
         Context {
             images: BuiltImages::new(&config, now),

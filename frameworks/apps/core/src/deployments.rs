@@ -20,7 +20,7 @@ const ENDED_MAX: usize = 1000;
 
 /// A plan that is being carried out.
 #[derive(Debug)]
-pub struct Deployment {
+pub struct RunningDeployment {
     plan: Arc<Plan>,
     step: usize,
     /// Number of finished actions at the beginning of the step.
@@ -29,7 +29,7 @@ pub struct Deployment {
     pending: BTreeSet<PathId>,
 }
 
-impl Deployment {
+impl RunningDeployment {
     /// Returns the plan.
     pub fn plan(&self) -> &Arc<Plan> {
         &self.plan
@@ -78,7 +78,7 @@ impl Deployment {
 
 #[derive(Default)]
 pub(crate) struct Deployments {
-    running: BTreeMap<DeploymentId, Deployment>,
+    running: BTreeMap<DeploymentId, RunningDeployment>,
     locks: BTreeMap<PathId, DeploymentId>,
     ended: VecDeque<api::Deployment>,
     /// Number of running deployments by tenant.
@@ -101,16 +101,16 @@ impl Deployments {
         deployments
     }
 
-    pub fn iter(&self) -> impl ExactSizeIterator<Item = &Deployment> {
+    pub fn iter(&self) -> impl ExactSizeIterator<Item = &RunningDeployment> {
         self.running.values()
     }
 
-    pub fn get(&self, id: DeploymentId) -> Option<&Deployment> {
+    pub fn get(&self, id: DeploymentId) -> Option<&RunningDeployment> {
         self.running.get(&id)
     }
 
     /// Returns the deployment that has locked an app.
-    pub fn of(&self, app: &PathId) -> Option<&Deployment> {
+    pub fn of(&self, app: &PathId) -> Option<&RunningDeployment> {
         self.running.get(self.locks.get(app)?)
     }
 
@@ -162,7 +162,7 @@ impl Deployments {
         reason: &str,
         rollback: Option<DeploymentId>,
         cx: &mut Context,
-    ) -> Option<Deployment> {
+    ) -> Option<RunningDeployment> {
         let (failed, status) = self.end(id, DeploymentState::Failed, cx)?;
         status.reason = Some(reason.to_owned());
         status.rollback_id = rollback.map(|id| id.to_string());
@@ -179,7 +179,7 @@ impl Deployments {
 
         let id = plan.id;
         let pending = plan.apps.keys().cloned().collect();
-        self.running.insert(id, Deployment { plan, step: 0, finished_actions: 0, pending });
+        self.running.insert(id, RunningDeployment { plan, step: 0, finished_actions: 0, pending });
         self.review(id, cx);
     }
 
@@ -199,7 +199,7 @@ impl Deployments {
         id: DeploymentId,
         state: DeploymentState,
         cx: &mut Context,
-    ) -> Option<(Deployment, &mut api::Deployment)> {
+    ) -> Option<(RunningDeployment, &mut api::Deployment)> {
         let deployment = self.running.remove(&id)?;
         self.counts.release(&tenant::of_plan(&deployment.plan), 1);
         cx.store.delete(Table::Plans, id);

@@ -91,7 +91,7 @@ pub enum Error {
     #[error("'{0}' has a definition; adopt its tasks, or remove it with its tasks and volumes")]
     Defined(PathId),
     #[error("'{0}' has tasks that cannot be adopted: {1}")]
-    NotAdoptable(PathId, Misfit),
+    NotAdoptable(PathId, AdoptionMisfit),
     #[error("App '{0}' has no canaries and no paused deployment")]
     NothingToPromote(PathId),
     #[error("'{0}' cannot be rebalanced: {1}")]
@@ -201,7 +201,7 @@ pub enum Irreplaceable {
 
 /// The reason why a running task cannot become an instance of its app.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
-pub enum Misfit {
+pub enum AdoptionMisfit {
     #[error(
         "the master has not listed them; check that the scheduler has the permission view_tasks"
     )]

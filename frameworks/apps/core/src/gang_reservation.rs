@@ -41,7 +41,7 @@ use serde::{Deserialize, Serialize};
 use holder::Holder;
 use retries::Retries;
 use sites::Sites;
-pub(crate) use waiters::Origin;
+pub(crate) use waiters::WaitOrigin;
 use waiters::Waiters;
 
 use crate::chronicle::changes;
@@ -72,7 +72,7 @@ const RECORD: &str = "holder";
 
 /// The stored part of a [`Holder`].
 #[derive(Serialize, Deserialize)]
-struct Record {
+struct HolderRecord {
     job: PathId,
     role: String,
     since: Timestamp,
@@ -84,7 +84,7 @@ struct Record {
 pub(crate) struct GangReservation {
     holder: Option<Holder>,
     /// The holder of the previous leader, until the run queue is complete.
-    restored: Option<Record>,
+    restored: Option<HolderRecord>,
     /// The end of the holder's time, or of the pause after the last holder.
     deadline_ns: u64,
     retries: Retries,
@@ -130,8 +130,8 @@ impl GangReservation {
         }
     }
 
-    fn resume(&mut self, record: Record, queue: &RunQueue, cx: &mut Context) {
-        let Record { job, role, since, places, may_reserve } = record;
+    fn resume(&mut self, record: HolderRecord, queue: &RunQueue, cx: &mut Context) {
+        let HolderRecord { job, role, since, places, may_reserve } = record;
         let Some((app, requested_at)) = queue.first(&role).filter(|(app, _)| app.id == job) else {
             cx.store.delete(Table::GangHolder, RECORD);
             return;
@@ -156,7 +156,7 @@ impl GangReservation {
         }
 
         let role = &holder.app.role;
-        let record = Record {
+        let record = HolderRecord {
             job: holder.job().clone(),
             role: role.clone(),
             since: holder.since,
@@ -399,7 +399,7 @@ impl GangReservation {
 
     /// Decides whether the holder gives way to one of the scheduler's `waiting` tasks, to a
     /// service, or to a guarantee.
-    pub fn review_precedence(&mut self, waiting: Vec<(Origin, WaitingTask)>, cx: &mut Context) {
+    pub fn review_precedence(&mut self, waiting: Vec<(WaitOrigin, WaitingTask)>, cx: &mut Context) {
         let Some(holder) = self.holder.as_ref().filter(|holder| holder.may_reserve) else { return };
         self.waiters.update(waiting, cx);
 

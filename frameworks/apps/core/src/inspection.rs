@@ -33,9 +33,9 @@ use mezzo_apps_model::{App, PathId, Timestamp};
 use mezzo_proto::v1::agent::VolumeChanges;
 use mezzo_types::AgentId;
 
-pub(crate) use self::findings::Findings;
-use self::findings::Obstacle;
-pub(crate) use self::writer::Writer;
+pub(crate) use self::findings::InspectionFindings;
+use self::findings::InspectionObstacle;
+pub(crate) use self::writer::InspectedWriter;
 use crate::context::Context;
 use crate::timers::Timer;
 use crate::workloads::Workloads;
@@ -61,13 +61,13 @@ pub(crate) struct FailedRelease {
 
 impl FailedRelease {
     /// Returns whether the instances stay, because they may be in the middle of a migration.
-    pub fn keeps_running(&self, findings: &Findings) -> bool {
+    pub fn keeps_running(&self, findings: &InspectionFindings) -> bool {
         self.is_only_unhealthy && !findings.is_unchanged(&self.app)
     }
 }
 
 /// The next thing that the scheduler must do for an inspection.
-pub(crate) enum Step {
+pub(crate) enum InspectionStep {
     Wait,
     /// Decide which apps return, and call [`Inspection::stop_writers`].
     Choose,
@@ -76,14 +76,14 @@ pub(crate) enum Step {
 }
 
 #[derive(Clone, Copy, PartialEq)]
-enum Stage {
+enum InspectionStage {
     FirstRound,
     Stopping,
     SecondRound,
 }
 
 /// A question without a final answer.
-struct Question {
+struct OpenQuestion {
     examination: Examination,
     /// The monotonic time of the next attempt; `None` while an answer is awaited.
     due_ns: Option<u64>,
@@ -97,14 +97,14 @@ pub(crate) struct Inspection {
     pub release: Option<ReleaseId>,
     /// All apps of the failed change. Their own failures wait for this inspection.
     pub members: BTreeSet<PathId>,
-    writers: BTreeMap<PathId, Writer>,
-    obstacles: BTreeMap<PathId, Obstacle>,
+    writers: BTreeMap<PathId, InspectedWriter>,
+    obstacles: BTreeMap<PathId, InspectionObstacle>,
     /// The writers whose tasks could still write.
     running: BTreeSet<PathId>,
-    questions: BTreeMap<(PathId, AgentId), Question>,
+    questions: BTreeMap<(PathId, AgentId), OpenQuestion>,
     /// True if an agent would start a writer's old release; `None` until it has answered.
     consents: BTreeMap<(PathId, AgentId), Option<bool>>,
-    stage: Stage,
+    stage: InspectionStage,
     deadline_ns: u64,
 }
 
@@ -113,7 +113,7 @@ impl Inspection {
     pub fn new(
         failed: FailedRelease,
         release: Option<ReleaseId>,
-        candidates: BTreeMap<PathId, Option<Writer>>,
+        candidates: BTreeMap<PathId, Option<InspectedWriter>>,
         subjects: &BTreeSet<PathId>,
         workloads: &Workloads,
         cx: &mut Context,
@@ -125,7 +125,10 @@ impl Inspection {
         writers.retain(|id, _| connected.contains_key(id));
 
         let partners = writers.iter().filter_map(|(id, writer)| {
-            Some((id.clone(), Obstacle::Partner(writer.unexamined_partner(&writers, workloads)?)))
+            Some((
+                id.clone(),
+                InspectionObstacle::Partner(writer.unexamined_partner(&writers, workloads)?),
+            ))
         });
         let obstacles = partners.collect();
 
@@ -138,7 +141,7 @@ impl Inspection {
             running: BTreeSet::new(),
             questions: BTreeMap::new(),
             consents: BTreeMap::new(),
-            stage: Stage::FirstRound,
+            stage: InspectionStage::FirstRound,
             deadline_ns: 0,
         };
         inspection.begin_round(Vec::from_iter(inspection.writers.keys().cloned()), workloads, cx);
@@ -158,8 +161,8 @@ impl Inspection {
     }
 
     /// Returns the findings so far. They are final once the inspection has concluded.
-    pub fn findings(&self) -> Findings {
-        let mut findings = Findings::default();
+    pub fn findings(&self) -> InspectionFindings {
+        let mut findings = InspectionFindings::default();
         let origins = connected(&self.writers, self.obstacles.keys());
         for id in self.writers.keys() {
             let origin = origins.get(id).and_then(|origin| self.obstacles.get_key_value(origin));
@@ -169,32 +172,32 @@ impl Inspection {
     }
 
     /// Asks the questions that are due.
-    pub fn advance(&mut self, workloads: &Workloads, cx: &mut Context) -> Step {
+    pub fn advance(&mut self, workloads: &Workloads, cx: &mut Context) -> InspectionStep {
         let is_late = cx.now.mono_ns >= self.deadline_ns;
-        if self.stage == Stage::Stopping {
+        if self.stage == InspectionStage::Stopping {
             let has_tasks = |id: &&PathId| !self.writers[*id].live_instances(workloads).is_empty();
             let stopping = Vec::from_iter(self.running.iter().filter(has_tasks).cloned());
             if !stopping.is_empty() && !is_late {
                 return self.wait(cx);
             }
 
-            self.obstacles.extend(stopping.into_iter().map(|id| (id, Obstacle::NoStop)));
-            self.stage = Stage::SecondRound;
+            self.obstacles.extend(stopping.into_iter().map(|id| (id, InspectionObstacle::NoStop)));
+            self.stage = InspectionStage::SecondRound;
             let stopped = std::mem::take(&mut self.running);
             self.begin_round(stopped, workloads, cx);
         } else if is_late {
             for (id, _) in std::mem::take(&mut self.questions).into_keys() {
-                self.obstacles.entry(id).or_insert(Obstacle::Silence);
+                self.obstacles.entry(id).or_insert(InspectionObstacle::Silence);
             }
         }
 
         let findings = self.findings();
         self.questions.retain(|(id, _), _| findings.is_unchanged(id));
-        if self.questions.is_empty() && self.stage != Stage::FirstRound {
-            return Step::Conclude;
+        if self.questions.is_empty() && self.stage != InspectionStage::FirstRound {
+            return InspectionStep::Conclude;
         }
         if self.questions.is_empty() && (self.collect_consents(workloads, cx) || is_late) {
-            return Step::Choose;
+            return InspectionStep::Choose;
         }
 
         for ((id, _), question) in &mut self.questions {
@@ -252,11 +255,11 @@ impl Inspection {
             return;
         }
 
-        let is_final = |changes: &&VolumeChanges| match Obstacle::of(changes) {
-            Some(Obstacle::Doubt(_)) => !question.was_early,
+        let is_final = |changes: &&VolumeChanges| match InspectionObstacle::of(changes) {
+            Some(InspectionObstacle::Doubt(_)) => !question.was_early,
             Some(_) => true,
             // An agent reports the end of a task before it has killed the task's other processes.
-            None => !changes.is_running || self.stage == Stage::FirstRound,
+            None => !changes.is_running || self.stage == InspectionStage::FirstRound,
         };
         let Some(changes) = answer.filter(is_final) else {
             question.due_ns = Some(cx.now.plus(RETRY_DELAY));
@@ -264,7 +267,7 @@ impl Inspection {
         };
 
         self.questions.remove(&key);
-        if let Some(obstacle) = Obstacle::of(changes) {
+        if let Some(obstacle) = InspectionObstacle::of(changes) {
             self.obstacles.entry(asked.app.clone()).or_insert(obstacle);
         } else if changes.is_running {
             self.running.insert(asked.app.clone());
@@ -298,7 +301,7 @@ impl Inspection {
                 && (is_site_down || !writer.is_highly_available(workloads))
         };
         let spared = Vec::from_iter(self.running.iter().filter(|id| !may_stop(id)).cloned());
-        self.obstacles.extend(spared.iter().map(|id| (id.clone(), Obstacle::Running)));
+        self.obstacles.extend(spared.iter().map(|id| (id.clone(), InspectionObstacle::Running)));
         !spared.is_empty()
     }
 
@@ -313,7 +316,7 @@ impl Inspection {
             stop_time = stop_time.max(writer.stop_time());
         }
 
-        self.stage = Stage::Stopping;
+        self.stage = InspectionStage::Stopping;
         self.deadline_ns = cx.now.plus(stop_time.saturating_add(PATIENCE));
     }
 
@@ -337,18 +340,18 @@ impl Inspection {
                 let key = (app.clone(), agent.clone());
                 let round = cx.ids.next_uuid();
                 let examination = Examination { app: app.clone(), agent, tasks, round };
-                let question = Question { examination, due_ns: Some(0), was_early: false };
+                let question = OpenQuestion { examination, due_ns: Some(0), was_early: false };
                 self.questions.insert(key, question);
             }
         }
     }
 
-    fn wait(&self, cx: &mut Context) -> Step {
+    fn wait(&self, cx: &mut Context) -> InspectionStep {
         let retries = self.questions.values().filter_map(|question| question.due_ns);
         let next_ns = retries.fold(self.deadline_ns, u64::min);
         let delay = Duration::from_nanos(next_ns.saturating_sub(cx.now.mono_ns));
         cx.set_timer(Timer::Inspection(self.failed.app.clone()), Some(delay));
-        Step::Wait
+        InspectionStep::Wait
     }
 }
 
@@ -359,7 +362,7 @@ fn check_launch(app: &Arc<App>, agent: &AgentId, cx: &mut Context) {
 /// Returns the writers that share volumes with any of `origins`, also through other writers, each
 /// with that origin.
 fn connected<'a>(
-    writers: &BTreeMap<PathId, Writer>,
+    writers: &BTreeMap<PathId, InspectedWriter>,
     origins: impl Iterator<Item = &'a PathId>,
 ) -> BTreeMap<PathId, PathId> {
     let mut found = BTreeMap::from_iter(origins.map(|id| (id.clone(), id.clone())));

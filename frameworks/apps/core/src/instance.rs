@@ -43,7 +43,7 @@ pub struct Instance {
     pub(crate) disks: Vec<OwnedVolume>,
     pub goal: Goal,
     pub task: Task,
-    pub(crate) volume_state: VolumeState,
+    pub(crate) volume_state: VolumeCreation,
     /// Among an app's instances with volumes, a higher number stops later and resumes earlier. A
     /// new instance has 0.
     pub(crate) precedence: u64,
@@ -105,7 +105,7 @@ impl Goal {
 /// The knowledge about a resident instance's volumes, which are created in the same ACCEPT as its
 /// first task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) enum VolumeState {
+pub(crate) enum VolumeCreation {
     /// The ACCEPT may have been lost.
     Requested,
     /// The reservation exists, but the agent may have failed to create a volume.
@@ -114,14 +114,14 @@ pub(crate) enum VolumeState {
     Used,
 }
 
-impl VolumeState {
-    pub fn implied_by(state: TaskState) -> VolumeState {
+impl VolumeCreation {
+    pub fn implied_by(state: TaskState) -> VolumeCreation {
         match state {
-            TaskState::TaskRunning | TaskState::TaskFinished => VolumeState::Used,
+            TaskState::TaskRunning | TaskState::TaskFinished => VolumeCreation::Used,
             TaskState::TaskStarting | TaskState::TaskFailed | TaskState::TaskKilled => {
-                VolumeState::Reserved
+                VolumeCreation::Reserved
             }
-            _ => VolumeState::Requested,
+            _ => VolumeCreation::Requested,
         }
     }
 }
@@ -531,7 +531,7 @@ pub(crate) struct InstanceRecord {
     disks: Vec<OwnedVolume>,
     goal: Goal,
     task: Task,
-    volume_state: VolumeState,
+    volume_state: VolumeCreation,
     #[serde(default)]
     precedence: u64,
     #[serde(default)]

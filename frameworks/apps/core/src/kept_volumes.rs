@@ -10,7 +10,7 @@ use mezzo_types::Uuid16;
 use serde::{Deserialize, Serialize};
 
 use crate::catalog::within;
-use crate::instance::VolumeState;
+use crate::instance::VolumeCreation;
 use crate::store::{Snapshot, Store, Table};
 use crate::{Goal, Instance, InstanceId, Task, VolumeId};
 
@@ -23,7 +23,7 @@ pub(crate) struct KeptReservation {
     pub role: String,
     pub agent: AgentProfile,
     pub disks: Vec<OwnedVolume>,
-    pub volume_state: VolumeState,
+    pub volume_state: VolumeCreation,
     /// See [`Instance::precedence`].
     #[serde(default)]
     pub precedence: u64,

@@ -17,7 +17,7 @@ use crate::{Instance, InstanceId};
 const MARKER_BYTES: usize = 4;
 
 #[derive(Serialize, Deserialize)]
-struct Record {
+struct RestoreRecord {
     marker: [u8; MARKER_BYTES],
     started_at: Timestamp,
     /// True until each agent has returned, or was marked as gone.
@@ -29,7 +29,7 @@ struct Record {
 #[derive(Default)]
 pub(crate) struct LastRestore {
     /// `None` if the masters were never restored.
-    record: Option<Record>,
+    record: Option<RestoreRecord>,
     /// The last incarnation of each instance from before the restore that was given up since then.
     abandoned: BTreeMap<InstanceId, u64>,
 }
@@ -43,7 +43,7 @@ impl LastRestore {
     }
 
     pub fn begin(&mut self, started_at: Timestamp, ids: &mut IdSource, store: &mut Store) {
-        let record = Record {
+        let record = RestoreRecord {
             marker: (ids.next_u64() as u32).to_be_bytes(),
             started_at,
             lacks_agents: true,

@@ -102,8 +102,10 @@ pub use autoscaler::{RequestLoad, TaskUsage, Usage};
 pub use built_images::{ImageAgents, ImageAnswer, ImageCall, ImageError, ImageWork, StoredImage};
 pub use catalog::{Catalog, Claim, DomainError, Group, GroupSettings};
 pub use config::Config;
-pub use deployments::Deployment;
-pub use error::{Error, Immovable, Irreplaceable, Misfit, RestoreError, Violation, VolumeError};
+pub use deployments::RunningDeployment;
+pub use error::{
+    AdoptionMisfit, Error, Immovable, Irreplaceable, RestoreError, Violation, VolumeError,
+};
 pub use event::Event;
 pub use impact::harms_of_removing_secret;
 pub use instance::{ContainerTask, Goal, Health, Instance, InstanceId, Task};

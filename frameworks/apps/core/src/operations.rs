@@ -40,7 +40,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use mezzo_apps_model::api::{SecretUse, SecretUseKind};
-use mezzo_apps_model::backup::{self, DataSet, OperationKind, Phase, RoleStorage, SetBackups};
+use mezzo_apps_model::backup::{
+    self, DataSet, OperationKind, OperationPhase, RoleStorage, SetBackups,
+};
 use mezzo_apps_model::{App, PathId, Timestamp};
 use mezzo_backups::Kind;
 use mezzo_instances::Standing;
@@ -49,16 +51,16 @@ use mezzo_types::AgentId;
 
 use self::data::{Data, check_availability, doubt};
 pub use self::error::OperationError;
-use self::operation::Operation;
+use self::operation::RunningOperation;
 pub(crate) use self::parts::{Parts, View};
 pub use self::plan::{OperationPlan, OperationRequest};
-use self::plan::{Order, Planner, settings_of};
-use self::schedules::{Record, Schedules};
+use self::plan::{PlannedOperation, Planner, settings_of};
+use self::schedules::{BackupRecord, Schedules};
 use self::selector::Selector;
 use self::set_work::{Purpose, SetWork};
 use self::storages::Storages;
 use self::turns::Turns;
-use self::wait::Wait;
+use self::wait::OperationWait;
 use self::work::Work;
 use crate::catalog::within;
 use crate::chronicle::operations as chronicle;
@@ -76,10 +78,10 @@ const ENDED_MAX: usize = 200;
 #[derive(Default)]
 pub(crate) struct Operations {
     /// The operations of each project or app, oldest first.
-    by_owner: BTreeMap<PathId, Vec<Operation>>,
+    by_owner: BTreeMap<PathId, Vec<RunningOperation>>,
     /// The owner of each operation, by the operation's id.
     owners: BTreeMap<String, PathId>,
-    /// The owners that have an [active](Operation::is_active) operation.
+    /// The owners that have an [active](RunningOperation::is_active) operation.
     active: BTreeSet<PathId>,
     /// The owners whose operations must be reviewed.
     changed: BTreeSet<PathId>,
@@ -93,8 +95,8 @@ impl Operations {
         let mut operations =
             Operations { storages: Storages::restore(snapshot), ..Operations::default() };
 
-        let mut stored = snapshot.read::<Operation>(Table::Operations);
-        stored.sort_by_key(Operation::sequence);
+        let mut stored = snapshot.read::<RunningOperation>(Table::Operations);
+        stored.sort_by_key(RunningOperation::sequence);
         for mut operation in stored {
             operation.resume(cx);
             operations.insert(operation);
@@ -124,7 +126,7 @@ impl Operations {
         cx: &mut Context,
     ) -> Vec<String> {
         let mut ids = Vec::new();
-        for Order { set, work, joins } in plan.orders {
+        for PlannedOperation { set, work, joins } in plan.orders {
             ids.push(joins.unwrap_or_else(|| self.enqueue(set, work, author, cx)));
         }
         ids
@@ -143,13 +145,13 @@ impl Operations {
 
         let last = self.by_owner.get(&set.owner).and_then(|operations| operations.last());
         let sequence = last.map_or(0, |last| last.sequence() + 1);
-        let operation = Operation::new(sequence, set, work, author, cx);
+        let operation = RunningOperation::new(sequence, set, work, author, cx);
         let id = operation.id().to_owned();
         self.insert(operation);
         id
     }
 
-    fn insert(&mut self, operation: Operation) {
+    fn insert(&mut self, operation: RunningOperation) {
         let owner = operation.set().owner.clone();
         self.owners.insert(operation.id().to_owned(), owner.clone());
         self.active.insert(owner.clone());
@@ -209,7 +211,10 @@ impl Operations {
     }
 
     /// Returns an operation, and marks it as changed.
-    fn change(&mut self, id: &str) -> Result<(&mut Operation, &mut Storages), OperationError> {
+    fn change(
+        &mut self,
+        id: &str,
+    ) -> Result<(&mut RunningOperation, &mut Storages), OperationError> {
         let unknown = || OperationError::Unknown(id.to_owned());
         let owner = self.owners.get(id).ok_or_else(unknown)?;
         self.changed.insert(owner.clone());
@@ -280,7 +285,9 @@ impl Operations {
 
     /// Applies the status of a task that belongs to no app.
     pub fn update(&mut self, status: &TaskStatus, parts: &mut Parts) -> Standing {
-        let Some(id) = Operation::id_in(&status.task_id.value) else { return Standing::Obsolete };
+        let Some(id) = RunningOperation::id_in(&status.task_id.value) else {
+            return Standing::Obsolete;
+        };
         match self.change(id) {
             Ok((operation, storages)) => operation.update(status, storages, parts),
             Err(_) => Standing::Obsolete,
@@ -323,7 +330,7 @@ impl Operations {
 
         let operations = self.by_owner.get_mut(owner).into_iter().flatten();
         for operation in operations.filter(|operation| !operation.is_settled()) {
-            if operation.phase() == Phase::Queued
+            if operation.phase() == OperationPhase::Queued
                 && operation.work().interrupts_apps()
                 && let Some((id, _)) =
                     culprits.iter().find(|(_, set)| share_app(set, operation.set()))
@@ -384,7 +391,8 @@ impl Operations {
 
         let view = parts.view();
         let time = view.cx.time();
-        if Record::of(&data, time, view.cx).next_time(&policy).is_none_or(|next| next > time) {
+        if BackupRecord::of(&data, time, view.cx).next_time(&policy).is_none_or(|next| next > time)
+        {
             return;
         }
 
@@ -394,7 +402,7 @@ impl Operations {
             || view.cx.config.no_launches
             || storage.is_none()
             || self.working_on(&selector).next().is_some()
-            || data.home().is_some_and(|home| Wait::for_agent(home, view.cx).is_some())
+            || data.home().is_some_and(|home| OperationWait::for_agent(home, view.cx).is_some())
             || data.silent_home(&selector, view).is_some()
             || check_availability(&selector, view).is_err();
         if !must_wait {
@@ -435,14 +443,14 @@ impl Operations {
 
     pub fn describe(&self, id: &str) -> Option<backup::Operation> {
         let mut operations = self.by_owner.get(self.owners.get(id)?)?.iter();
-        operations.find(|operation| operation.id() == id).map(Operation::describe)
+        operations.find(|operation| operation.id() == id).map(RunningOperation::describe)
     }
 
     /// Describes the operations on the sets of the app `id`, or on all sets in the group `id`.
     pub fn describe_within(&self, id: &PathId) -> Vec<backup::Operation> {
         let of_project = id.parent().and_then(|project| self.by_owner.get(&project));
         let of_app = of_project.into_iter().flatten().filter(|own| own.set().apps.contains(id));
-        of_app.chain(within(&self.by_owner, id).flatten()).map(Operation::describe).collect()
+        of_app.chain(within(&self.by_owner, id).flatten()).map(RunningOperation::describe).collect()
     }
 
     /// Describes the backups of the sets of the app `id`, or of all sets in the group `id`.
@@ -457,14 +465,15 @@ impl Operations {
         let set = data.describe(selector);
         let policy = self.schedules.policy(&data, view.cx);
         let policy = policy.as_ref();
-        let record = Record::of(&data, time, view.cx);
+        let record = BackupRecord::of(&data, time, view.cx);
         let refusal = data.check_owners().err().map(|error| error.to_string());
 
         // The first upload of a large set can take hours, so a backup counts from its start.
         let operation = self.working_on(selector).next();
-        let running_backup = operation
-            .filter(|own| own.kind() == OperationKind::Backup && own.phase() != Phase::Queued);
-        let judged_at = running_backup.map_or(time, Operation::started_at);
+        let running_backup = operation.filter(|own| {
+            own.kind() == OperationKind::Backup && own.phase() != OperationPhase::Queued
+        });
+        let judged_at = running_backup.map_or(time, RunningOperation::started_at);
 
         Some(SetBackups {
             agent_id: home.id.to_string(),
@@ -476,13 +485,13 @@ impl Operations {
             last_failure: record.last_failure().cloned(),
             next_backup_at: policy.and_then(|policy| record.next_time(policy)),
             overdue: policy.is_some_and(|policy| record.is_overdue(policy, judged_at)),
-            operation: operation.map(Operation::describe),
+            operation: operation.map(RunningOperation::describe),
             set,
         })
     }
 
     /// Returns the operations that have not ended.
-    fn running(&self) -> impl Iterator<Item = &Operation> {
+    fn running(&self) -> impl Iterator<Item = &RunningOperation> {
         let operations = self.active.iter().filter_map(|owner| self.by_owner.get(owner)).flatten();
         operations.filter(|operation| !operation.phase().has_ended())
     }
@@ -491,7 +500,7 @@ impl Operations {
     fn working_on<'a, 's>(
         &'a self,
         selector: &'s Selector,
-    ) -> impl Iterator<Item = &'a Operation> + use<'a, 's> {
+    ) -> impl Iterator<Item = &'a RunningOperation> + use<'a, 's> {
         let operations = self.by_owner.get(selector.owner()).into_iter().flatten();
         operations.filter(|own| !own.phase().has_ended() && own.work().overlaps(selector))
     }

@@ -16,11 +16,11 @@ use crate::{Instance, InstanceId};
 /// The apps that have segments, or tasks with segments.
 #[derive(Default)]
 pub(crate) struct Peerings {
-    apps: BTreeMap<PathId, Releases>,
+    apps: BTreeMap<PathId, PeeringReleases>,
 }
 
 #[derive(Default)]
-struct Releases {
+struct PeeringReleases {
     /// `None` if the app was removed, or has no segments any more.
     newest: Option<Arc<App>>,
     /// A definition and the instances of each release with which a live task was launched.
@@ -66,7 +66,7 @@ impl Peerings {
         let Some(newest) = self.apps.get(&app.id).and_then(|own| own.newest.as_ref()) else {
             return Vec::new();
         };
-        let is_peer = |other: &&Releases| {
+        let is_peer = |other: &&PeeringReleases| {
             other.newest.as_ref().is_some_and(|other| other.shares_segment_with(newest))
         };
 
@@ -77,7 +77,7 @@ impl Peerings {
         names.take(PEERINGS_MAX).collect()
     }
 
-    fn change(&mut self, id: &PathId, change: impl FnOnce(&mut Releases)) {
+    fn change(&mut self, id: &PathId, change: impl FnOnce(&mut PeeringReleases)) {
         let Some(releases) = self.apps.get_mut(id) else { return };
         change(releases);
         if releases.newest.is_none() && releases.running.is_empty() {

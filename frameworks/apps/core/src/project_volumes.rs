@@ -30,12 +30,12 @@ use mezzo_types::{AgentId, Resource};
 pub use id::{InvalidVolumeId, VolumeId};
 pub(crate) use lock::Lock;
 pub use record::{ProjectVolume, VolumeStanding};
-pub(crate) use record::{Stage, disk_demand};
+pub(crate) use record::{VolumeStage, disk_demand};
 pub(crate) use wait::VolumeWait;
 
 use crate::InstanceId;
 use crate::catalog::within;
-use crate::context::Engine;
+use crate::context::InstanceEngine;
 use crate::store::{Snapshot, Store, Table};
 
 /// Maximum number of a project's volumes. The start or end of a task that mounts a volume visits
@@ -79,12 +79,12 @@ impl ProjectVolumes {
     pub fn distrust(&mut self, store: &mut Store) {
         for volume in Vec::from_iter(self.within(&PathId::root()).cloned()) {
             // If such a volume exists, its id brings it back.
-            if volume.stage == Stage::Requested {
+            if volume.stage == VolumeStage::Requested {
                 self.remove(&volume.id, store);
                 continue;
             }
 
-            self.edit(&volume.id, store, |volume| volume.stage = Stage::Used);
+            self.edit(&volume.id, store, |volume| volume.stage = VolumeStage::Used);
             if matches!(
                 volume.standing,
                 VolumeStanding::Incoming(_) | VolumeStanding::Prepared | VolumeStanding::Replaced
@@ -272,7 +272,7 @@ impl ProjectVolumes {
         &mut self,
         agent: &AgentProfile,
         resources: impl Iterator<Item = &'a Resource>,
-        engine: &Engine,
+        engine: &InstanceEngine,
         store: &mut Store,
     ) -> BTreeSet<VolumeId> {
         let mut seen = BTreeSet::new();
@@ -311,8 +311,8 @@ impl ProjectVolumes {
             self.edit(id, store, |volume| {
                 volume.agent = agent.clone();
                 volume.missing_since_ns = None;
-                if volume.stage == Stage::Requested {
-                    volume.stage = Stage::Created;
+                if volume.stage == VolumeStage::Requested {
+                    volume.stage = VolumeStage::Created;
                 }
             });
         }
@@ -331,10 +331,10 @@ impl ProjectVolumes {
 
     /// Notes that a task of `app` with this index has run.
     pub fn note_use(&mut self, app: &App, index: u32, store: &mut Store) {
-        let unused = self.mounted(app, index).filter(|volume| volume.stage == Stage::Created);
+        let unused = self.mounted(app, index).filter(|volume| volume.stage == VolumeStage::Created);
         for id in Vec::from_iter(unused.map(|volume| volume.id.clone())) {
             self.edit(&id, store, |volume| {
-                volume.stage = Stage::Used;
+                volume.stage = VolumeStage::Used;
                 volume.missing_since_ns = None;
             });
         }
@@ -354,7 +354,7 @@ impl ProjectVolumes {
             volume.awaits_inventory() && !given_up.iter().any(is_of_project)
         });
         for id in Vec::from_iter(free.map(|volume| volume.id.clone())) {
-            self.edit(&id, store, |volume| volume.stage = Stage::Used);
+            self.edit(&id, store, |volume| volume.stage = VolumeStage::Used);
         }
     }
 
@@ -395,12 +395,12 @@ impl ProjectVolumes {
         let found = self.of_project(&project).find(|volume| volume.standing == incoming);
         let Some(id) = found.map(|volume| volume.id.clone()) else { return false };
 
-        self.make_current(&id, Stage::Used, store);
+        self.make_current(&id, VolumeStage::Used, store);
         true
     }
 
     /// Gives a volume its name. The volumes that had the name are kept.
-    pub fn make_current(&mut self, id: &VolumeId, stage: Stage, store: &mut Store) {
+    pub fn make_current(&mut self, id: &VolumeId, stage: VolumeStage, store: &mut Store) {
         let Some(key) = self.get(id).map(|volume| volume.key.clone()) else { return };
         self.set_aside(&key, store);
         self.edit(id, store, |volume| {

@@ -21,8 +21,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use mezzo_apps_model::project::{Outcome, Release, ReleaseId, ReleaseKind, ReleasedApp};
 use mezzo_apps_model::{App, PathId, Timestamp};
 
-use history::{History, SUCCESSES_MIN};
-pub(crate) use record::{Reaction, Record};
+use history::{ReleaseHistory, SUCCESSES_MIN};
+pub(crate) use record::{Reaction, ReleaseRecord};
 pub(crate) use undo::{Before, Undo};
 
 use crate::plan::ReleasePlan;
@@ -33,7 +33,7 @@ use crate::{Catalog, Plan, Transition};
 
 #[derive(Default)]
 pub(crate) struct Projects {
-    records: BTreeMap<ReleaseId, Box<Record>>,
+    records: BTreeMap<ReleaseId, Box<ReleaseRecord>>,
     /// The open release of each app.
     open: BTreeMap<PathId, ReleaseId>,
     /// The pruned apps of the releases that have just succeeded.
@@ -45,7 +45,7 @@ pub(crate) struct Projects {
 impl Projects {
     pub fn restore(snapshot: &mut Snapshot, catalog: &Catalog, store: &mut Store) -> Projects {
         let mut projects = Projects::default();
-        for mut record in snapshot.read::<Record>(Table::Projects) {
+        for mut record in snapshot.read::<ReleaseRecord>(Table::Projects) {
             // A version without projects may have changed the apps since.
             let is_overtaken = |(id, app): (&PathId, &ReleasedApp)| {
                 let expected = if record.pruned.contains(id) { app.before } else { app.after };
@@ -64,13 +64,13 @@ impl Projects {
     }
 
     /// Returns the releases of a project. The history of any other group is empty.
-    pub fn history(&self, project: &PathId) -> History<'_> {
-        History::new(project.clone(), &self.records)
+    pub fn history(&self, project: &PathId) -> ReleaseHistory<'_> {
+        ReleaseHistory::new(project.clone(), &self.records)
     }
 
     /// Returns the releases of an app's project.
-    pub fn history_of(&self, app: &PathId) -> Option<History<'_>> {
-        Some(History::new(self.project_of(app)?, &self.records))
+    pub fn history_of(&self, app: &PathId) -> Option<ReleaseHistory<'_>> {
+        Some(ReleaseHistory::new(self.project_of(app)?, &self.records))
     }
 
     pub fn is_project(&self, group: &PathId) -> bool {
@@ -103,7 +103,7 @@ impl Projects {
         groups.filter(|group| self.is_project(group)).collect()
     }
 
-    pub fn open_release(&self, app: &PathId) -> Option<&Record> {
+    pub fn open_release(&self, app: &PathId) -> Option<&ReleaseRecord> {
         self.records.get(self.open.get(app)?).map(Box::as_ref)
     }
 
@@ -119,7 +119,7 @@ impl Projects {
     }
 
     /// Returns the open releases that a plan ends.
-    pub fn replaced_by(&self, plan: &Plan) -> Vec<&Record> {
+    pub fn replaced_by(&self, plan: &Plan) -> Vec<&ReleaseRecord> {
         let Some(release) = plan.numbered_release() else { return Vec::new() };
         let changed = plan.apps.iter().filter(|(_, app)| !app.keeps_release()).map(|(id, _)| id);
         let apps = changed.chain(&release.named).chain(&release.pruned);
@@ -147,7 +147,7 @@ impl Projects {
         }
 
         for (group, _) in plan.groups.iter().filter(|(_, group)| group.new.is_none()) {
-            for id in Vec::from_iter(self.history(group).iter().map(Record::id)) {
+            for id in Vec::from_iter(self.history(group).iter().map(ReleaseRecord::id)) {
                 self.close(&id, store, |_| ());
                 self.remove(&id, store);
             }
@@ -162,7 +162,7 @@ impl Projects {
         store: &mut Store,
     ) {
         let records = self.new_records(plan, release, workloads);
-        for id in Vec::from_iter(self.replaced_by(plan).into_iter().map(Record::id)) {
+        for id in Vec::from_iter(self.replaced_by(plan).into_iter().map(ReleaseRecord::id)) {
             let successor = records.get(&id.project).filter(|record| record.is_return());
             self.close(&id, store, |replaced| {
                 replaced.returned_by = successor.map(|record| record.release.number);
@@ -187,7 +187,7 @@ impl Projects {
         plan: &Plan,
         release: &ReleasePlan,
         workloads: &Workloads,
-    ) -> BTreeMap<PathId, Record> {
+    ) -> BTreeMap<PathId, ReleaseRecord> {
         let mut records = BTreeMap::new();
         let ids = plan.apps.keys().chain(&release.named).chain(&release.pruned);
         for id in BTreeSet::from_iter(ids) {
@@ -214,7 +214,7 @@ impl Projects {
         records
     }
 
-    fn next_record(&self, project: &PathId, time: Timestamp, plan: &ReleasePlan) -> Record {
+    fn next_record(&self, project: &PathId, time: Timestamp, plan: &ReleasePlan) -> ReleaseRecord {
         let ReleasePlan {
             kind,
             author,
@@ -231,7 +231,7 @@ impl Projects {
         let last = self.history(project).newest();
         let number = last.map_or(1, |last| last.release.number + 1);
 
-        Record {
+        ReleaseRecord {
             project: project.clone(),
             began_at,
             origin: origin.or_else(|| last?.origin.clone()),
@@ -250,13 +250,13 @@ impl Projects {
             is_first: true,
             is_open: true,
             pruned,
-            ..Record::default()
+            ..ReleaseRecord::default()
         }
     }
 
     /// Takes an app over from the release that `record` replaces, so that a return goes to the
     /// state that last worked.
-    fn inherit(&self, app: &PathId, record: &mut Record) {
+    fn inherit(&self, app: &PathId, record: &mut ReleaseRecord) {
         let Some(replaced) = self.open_release(app) else { return };
         if replaced.is_first || replaced.is_return() || record.is_return() {
             return;
@@ -311,16 +311,16 @@ impl Projects {
     }
 
     /// Returns the releases that have ended since the last call.
-    pub fn take_closed(&mut self) -> impl Iterator<Item = &Record> {
+    pub fn take_closed(&mut self) -> impl Iterator<Item = &ReleaseRecord> {
         let records = &self.records;
         self.closed.drain(..).filter_map(|id| records.get(&id).map(Box::as_ref))
     }
 
-    fn open_release_mut(&mut self, app: &PathId) -> Option<&mut Record> {
+    fn open_release_mut(&mut self, app: &PathId) -> Option<&mut ReleaseRecord> {
         self.records.get_mut(self.open.get(app)?).map(Box::as_mut)
     }
 
-    fn insert(&mut self, mut record: Record, store: &mut Store) {
+    fn insert(&mut self, mut record: ReleaseRecord, store: &mut Store) {
         let id = record.id();
         if record.is_open {
             for (app, entry) in &record.release.apps {
@@ -361,7 +361,7 @@ impl Projects {
         self.closed.push(id.clone());
     }
 
-    fn remove(&mut self, id: &ReleaseId, store: &mut Store) -> Option<Box<Record>> {
+    fn remove(&mut self, id: &ReleaseId, store: &mut Store) -> Option<Box<ReleaseRecord>> {
         let record = self.records.remove(id)?;
         record.delete(store);
         Some(record)
@@ -384,7 +384,7 @@ impl Projects {
 
 /// Enters an app into a new release, if the app changes, is pruned, or has yet to work.
 fn add_app(
-    record: &mut Record,
+    record: &mut ReleaseRecord,
     id: &PathId,
     transition: Option<&Transition>,
     workloads: &Workloads,

@@ -31,7 +31,7 @@ const FIRST_TRY: Duration = Duration::from_secs(10);
 const DOUBLINGS_MAX: u32 = 4;
 
 /// The position of a run in the queue of its role.
-type Ticket = (Timestamp, PathId);
+type QueuePosition = (Timestamp, PathId);
 
 /// The runs of one gang job that have no tasks.
 pub(crate) struct WaitingRuns {
@@ -57,7 +57,7 @@ impl WaitingRuns {
     }
 }
 
-struct Entry {
+struct QueuedGang {
     runs: WaitingRuns,
     /// The time at which the run became due under this leader, or its last reservation expired.
     since_ns: u64,
@@ -71,10 +71,10 @@ struct Entry {
     may_evict: bool,
 }
 
-impl Entry {
-    fn new(now: Now, runs: WaitingRuns) -> Entry {
+impl QueuedGang {
+    fn new(now: Now, runs: WaitingRuns) -> QueuedGang {
         let age = runs.due.map_or(Duration::ZERO, |request| Timestamp::from(now).since(request));
-        Entry { runs, since_ns: now.mono_ns, age, misfit: None, expiries: 0, may_evict: false }
+        QueuedGang { runs, since_ns: now.mono_ns, age, misfit: None, expiries: 0, may_evict: false }
     }
 
     /// Returns whether the gang gets its first reservation without a wait. Only the holder of the
@@ -93,16 +93,16 @@ impl Entry {
         wait.saturating_sub(now.since(self.since_ns))
     }
 
-    fn ticket(&self) -> Option<Ticket> {
+    fn ticket(&self) -> Option<QueuePosition> {
         Some((self.runs.due?, self.runs.app.id.clone()))
     }
 }
 
 #[derive(Default)]
 pub(crate) struct RunQueue {
-    entries: BTreeMap<PathId, Entry>,
+    entries: BTreeMap<PathId, QueuedGang>,
     /// The due runs by role, without those that do not fit.
-    lines: BTreeMap<String, BTreeSet<Ticket>>,
+    lines: BTreeMap<String, BTreeSet<QueuePosition>>,
     /// The jobs that have gained or lost the first place.
     woken: BTreeSet<PathId>,
 }
@@ -114,10 +114,10 @@ impl RunQueue {
             let runs = runs?;
             Some(match former.filter(|former| former.runs.due == runs.due) {
                 Some(former) if former.runs.app.version == runs.app.version => {
-                    Entry { runs, ..former }
+                    QueuedGang { runs, ..former }
                 }
-                Some(former) => Entry { runs, misfit: None, ..former },
-                None => Entry::new(now, runs),
+                Some(former) => QueuedGang { runs, misfit: None, ..former },
+                None => QueuedGang::new(now, runs),
             })
         });
     }
@@ -125,7 +125,7 @@ impl RunQueue {
     /// Stores the result of a trial. A gang that does not fit lets the later gangs pass.
     pub fn set_misfit(&mut self, now: Now, id: &PathId, misfit: Option<GangMisfit>) {
         let misfit = misfit.map(|misfit| (misfit, now.mono_ns));
-        self.change(id, |former| Some(Entry { misfit, ..former? }));
+        self.change(id, |former| Some(QueuedGang { misfit, ..former? }));
     }
 
     /// Lets the wait of a job's due run begin again. The run keeps its place in its role.
@@ -143,11 +143,15 @@ impl RunQueue {
     }
 
     pub fn is_urgent(&self, id: &PathId) -> bool {
-        self.entries.get(id).is_some_and(Entry::is_urgent)
+        self.entries.get(id).is_some_and(QueuedGang::is_urgent)
     }
 
     /// Replaces or removes an entry, and wakes the jobs whose turn that begins or ends.
-    fn change(&mut self, id: &PathId, change: impl FnOnce(Option<Entry>) -> Option<Entry>) {
+    fn change(
+        &mut self,
+        id: &PathId,
+        change: impl FnOnce(Option<QueuedGang>) -> Option<QueuedGang>,
+    ) {
         let former = self.entries.remove(id);
         let left = former.as_ref().and_then(place_in_line);
         let entry = change(former);
@@ -165,7 +169,7 @@ impl RunQueue {
         }
     }
 
-    fn change_line(&mut self, role: String, change: impl FnOnce(&mut BTreeSet<Ticket>)) {
+    fn change_line(&mut self, role: String, change: impl FnOnce(&mut BTreeSet<QueuePosition>)) {
         let mut line = self.lines.remove(&role).unwrap_or_default();
         let former_first = line.first().cloned();
         change(&mut line);
@@ -221,7 +225,7 @@ impl RunQueue {
     /// run of `app`.
     pub fn count_ahead(&self, app: &App, requested_at: Timestamp) -> usize {
         let mut count = 0;
-        for (id, Entry { runs, misfit, .. }) in &self.entries {
+        for (id, QueuedGang { runs, misfit, .. }) in &self.entries {
             if *id != app.id && runs.app.role == app.role && misfit.is_none() {
                 let requests = runs.due.iter().chain(&runs.later);
                 count += requests.filter(|time| (**time, id) < (requested_at, &app.id)).count();
@@ -239,7 +243,7 @@ impl RunQueue {
     /// The gangs whose reservations have expired follow, and at last the gangs that
     /// did not fit.
     pub fn overdue(&self, now: Now, limit: Duration) -> Vec<Arc<App>> {
-        let is_overdue = |entry: &&Entry| entry.time_until_overdue(now, limit).is_zero();
+        let is_overdue = |entry: &&QueuedGang| entry.time_until_overdue(now, limit).is_zero();
         let mut overdue = Vec::from_iter(self.unblocked().filter(is_overdue));
         overdue.sort_by_key(|entry| {
             let tried_at_ns = entry.misfit.as_ref().map(|(_, tried_at_ns)| *tried_at_ns);
@@ -249,17 +253,17 @@ impl RunQueue {
     }
 
     /// Returns the entries whose due runs get offers.
-    fn unblocked(&self) -> impl Iterator<Item = &Entry> {
+    fn unblocked(&self) -> impl Iterator<Item = &QueuedGang> {
         self.entries.values().filter(|entry| self.is_unblocked(entry))
     }
 
-    fn is_unblocked(&self, entry: &Entry) -> bool {
+    fn is_unblocked(&self, entry: &QueuedGang) -> bool {
         entry.runs.due.is_some() && self.predecessor(&entry.runs.app.id).is_none()
     }
 }
 
 /// Returns the role and the ticket of an entry that holds later gangs back.
-fn place_in_line(entry: &Entry) -> Option<(String, Ticket)> {
+fn place_in_line(entry: &QueuedGang) -> Option<(String, QueuePosition)> {
     if entry.misfit.is_some() {
         return None;
     }

@@ -40,7 +40,7 @@ use self::autoscaling::Measured;
 use crate::built_images::{PROTECTED_RELEASES, Use};
 use crate::catalog::VersionCache;
 use crate::chronicle::{changes, failures};
-use crate::context::{Context, Engine};
+use crate::context::{Context, InstanceEngine};
 use crate::deployments::Deployments;
 use crate::gang_reservation::GangReservation;
 use crate::inspection::Inspection;
@@ -58,7 +58,7 @@ use crate::sets::{self, Sets};
 use crate::store::{Store, Table};
 use crate::timers::Timer;
 use crate::volume_history::VolumeHistories;
-use crate::workload::{CommitAnswer, Progress, Workload};
+use crate::workload::{CommitAnswer, DeploymentProgress, Workload};
 use crate::workloads::Workloads;
 use crate::{
     Catalog, Config, Effect, Event, ImageAgents, Input, InstanceId, Listing, RestoreError,
@@ -100,7 +100,7 @@ impl Scheduler {
     ) -> Result<Scheduler, RestoreError> {
         let (store, mut snapshot) = Store::open(&config, records)?;
         let mut engine =
-            Engine::new(snapshot.read(Table::Framework).pop(), config.principal.clone());
+            InstanceEngine::new(snapshot.read(Table::Framework).pop(), config.principal.clone());
         engine.demands.set_permanent_roles([config.default_role.clone()].into());
 
         let mut cx = Context::new(config, now, seed, store, snapshot.journal(), engine);
@@ -356,10 +356,10 @@ impl Scheduler {
             let (progress, need) = match self.workloads.get_mut(&id) {
                 // Without launches, an update must not stop the instances that it cannot replace.
                 Some(_) if is_held || is_inspected || cx.config.no_launches => {
-                    (Progress::Ongoing, None)
+                    (DeploymentProgress::Ongoing, None)
                 }
                 Some(workload) => (workload.converge(cx), workload.need()),
-                None => (Progress::Complete, None),
+                None => (DeploymentProgress::Complete, None),
             };
             // The run of a gang fails only while its workload converges.
             if let Some(workload) = self.workloads.get_mut(&id) {
@@ -384,9 +384,9 @@ impl Scheduler {
 
             self.workloads.notify_of_start(&id, &mut self.cx);
             match progress {
-                Progress::Ongoing => {}
-                Progress::Complete => self.complete(&id),
-                Progress::Failed(limit) => self.fail_deployment_of(&id, &limit),
+                DeploymentProgress::Ongoing => {}
+                DeploymentProgress::Complete => self.complete(&id),
+                DeploymentProgress::Failed(limit) => self.fail_deployment_of(&id, &limit),
             }
             self.review_outage(&id);
             self.review_images(&id);

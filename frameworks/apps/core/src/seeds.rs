@@ -13,7 +13,7 @@ use mezzo_apps_model::App;
 use mezzo_proto::v1::volume::source::view::Seed;
 use mezzo_types::SEEDS_MAX;
 
-use crate::project_volumes::{ProjectVolumes, Stage};
+use crate::project_volumes::{ProjectVolumes, VolumeStage};
 use crate::{Catalog, ProjectVolume};
 
 /// The apps whose images may fill the volumes of a launch.
@@ -81,5 +81,5 @@ impl Seeds {
 }
 
 fn is_unused(volume: &ProjectVolume) -> bool {
-    volume.stage == Stage::Created
+    volume.stage == VolumeStage::Created
 }

@@ -21,14 +21,14 @@ use creation::CREATION_TIMEOUT;
 pub(crate) use creation::{
     Creation, INITIAL_SIZE_MB, Placements, check_agent, check_member, check_share, request_volume,
 };
-use project::Project;
-pub(crate) use report::Report;
+use project::ProjectSets;
+pub(crate) use report::MountReport;
 pub(crate) use set::VolumeSet;
 use user::User;
 
 use crate::context::Context;
 use crate::offer::Offer;
-use crate::project_volumes::Stage;
+use crate::project_volumes::VolumeStage;
 use crate::reservation_id::ReservationId;
 use crate::rooms::{RoomId, Size};
 use crate::timers::Timer;
@@ -38,7 +38,7 @@ use crate::{ProjectVolume, VolumeId, VolumeStanding, volume_deletions};
 
 #[derive(Default)]
 pub(crate) struct Sets {
-    projects: BTreeMap<PathId, Project>,
+    projects: BTreeMap<PathId, ProjectSets>,
     /// The project of each app that mounts volumes.
     project_of: BTreeMap<PathId, PathId>,
     /// The projects that must be reviewed.
@@ -51,7 +51,7 @@ impl Sets {
     /// Starts without apps, and continues the wait for the volumes that were being created.
     pub fn restore(cx: &mut Context) -> Sets {
         let all = cx.volumes.within(&PathId::root());
-        let requested = all.filter(|volume| volume.stage == Stage::Requested);
+        let requested = all.filter(|volume| volume.stage == VolumeStage::Requested);
         for id in Vec::from_iter(requested.map(|volume| volume.id.clone())) {
             cx.set_timer(Timer::NewVolume(id), Some(CREATION_TIMEOUT));
         }
@@ -172,7 +172,8 @@ impl Sets {
             }
         }
         for id in rooms {
-            if !offer.is_full() && !self.projects.get(&id.project).is_some_and(Project::is_held) {
+            if !offer.is_full() && !self.projects.get(&id.project).is_some_and(ProjectSets::is_held)
+            {
                 for app in offer.adjust_room(&id, cx) {
                     workloads.change(&app, |_| ());
                 }
@@ -193,7 +194,7 @@ impl Sets {
 
     /// Returns the sets of a project.
     pub fn of_project(&self, project: &PathId) -> &[VolumeSet] {
-        self.projects.get(project).map_or(&[], Project::sets)
+        self.projects.get(project).map_or(&[], ProjectSets::sets)
     }
 
     /// Returns the sets of a project that have one of `keys`.
@@ -216,29 +217,33 @@ impl Sets {
     }
 
     /// Returns `None` unless the workload mounts volumes.
-    pub fn report<'a>(&'a self, workload: &'a Workload, cx: &'a Context) -> Option<Report<'a>> {
+    pub fn report<'a>(
+        &'a self,
+        workload: &'a Workload,
+        cx: &'a Context,
+    ) -> Option<MountReport<'a>> {
         let (project, user) = self.user(workload.id())?;
-        Some(Report { project, user, workload, cx })
+        Some(MountReport { project, user, workload, cx })
     }
 
     fn users_of_key(&self, key: &VolumeKey) -> Vec<PathId> {
-        let users = self.projects.get(&key.project).into_iter().flat_map(Project::users);
+        let users = self.projects.get(&key.project).into_iter().flat_map(ProjectSets::users);
         users.filter(|(_, user)| user.mounts(key)).map(|(app, _)| app.clone()).collect()
     }
 
-    fn user(&self, app: &PathId) -> Option<(&Project, &User)> {
+    fn user(&self, app: &PathId) -> Option<(&ProjectSets, &User)> {
         let project = self.projects.get(self.project_of.get(app)?)?;
         Some((project, project.users().get(app)?))
     }
 
-    fn project_mut(&mut self, id: &PathId) -> &mut Project {
-        self.projects.entry(id.clone()).or_insert_with(|| Project::new(id.clone()))
+    fn project_mut(&mut self, id: &PathId) -> &mut ProjectSets {
+        self.projects.entry(id.clone()).or_insert_with(|| ProjectSets::new(id.clone()))
     }
 }
 
 /// Gives up a new volume that no offer has shown in time. No task has started on it.
 pub(crate) fn end_creation(id: &VolumeId, cx: &mut Context) {
-    if cx.volumes.get(id).is_some_and(|volume| volume.stage == Stage::Requested) {
+    if cx.volumes.get(id).is_some_and(|volume| volume.stage == VolumeStage::Requested) {
         volume_deletions::request_for_volume(id, cx);
     }
 }

@@ -124,10 +124,10 @@ fn check_stop_keeps_files(Instance { app, task, .. }: &Instance) -> Result<(), T
     }
 }
 
-type Mount<'a> = (&'a App, &'a ProjectMount);
+type AppMount<'a> = (&'a App, &'a ProjectMount);
 
 /// Returns the definitions that mount the name of `key`, with any index.
-fn mounts_of<'a>(key: &VolumeKey, workloads: &'a Workloads) -> Vec<Mount<'a>> {
+fn mounts_of<'a>(key: &VolumeKey, workloads: &'a Workloads) -> Vec<AppMount<'a>> {
     let defined = workloads.within(&key.project).filter(|workload| !workload.is_removed());
     let apps = defined.map(|workload| &**workload.app());
     let members = apps.filter(|app| app.volume_project() == key.project);
@@ -138,7 +138,7 @@ fn mounts_of<'a>(key: &VolumeKey, workloads: &'a Workloads) -> Vec<Mount<'a>> {
 /// Checks the requested index. The only replica needs none.
 fn choose_index(
     key: &VolumeKey,
-    mounts: &[Mount],
+    mounts: &[AppMount],
     cx: &Context,
 ) -> Result<Option<u32>, TransferError> {
     let existing = cx
@@ -160,7 +160,7 @@ fn choose_index(
 }
 
 /// Checks that a task can get the volume now, and would see the same owners as its users.
-fn check_access(key: &VolumeKey, mounts: &[Mount], cx: &Context) -> Result<(), TransferError> {
+fn check_access(key: &VolumeKey, mounts: &[AppMount], cx: &Context) -> Result<(), TransferError> {
     let lock = cx.volumes.locks(&key.project).find(|lock| lock.key == *key);
     if let Some(wait) = lock.cloned().map(VolumeWait::Locked).or_else(|| cx.volumes.doubt(key)) {
         return Err(TransferError::Unavailable(wait.to_string()));

@@ -39,7 +39,7 @@ use mezzo_toolkit::{ListedAgent, Mismatch};
 use mezzo_types::{AgentId, NetworkMode, Quantities, Resources};
 
 pub(crate) use app_usage::AppUsage;
-use findings::{Cause, Findings};
+use findings::{ObstacleCause, TrialFindings};
 pub(crate) use gang::{GangTrial, Places, gang_has_victims};
 pub(crate) use gang_misfit::GangMisfit;
 pub use listing::Listing;
@@ -47,9 +47,9 @@ use misfit::{Closest, Misfit};
 use relief::Relief;
 pub(crate) use relief::role_of_gang;
 pub(crate) use relocation::without_room_elsewhere;
-pub(crate) use service::Service;
-use step::{Kind, Step};
-pub(crate) use waiter::{Verdict, WaiterTrial};
+pub(crate) use service::PlannedApp;
+use step::{Step, StepKind};
+pub(crate) use waiter::{WaitVerdict, WaiterTrial};
 
 use crate::context::Context;
 use crate::offer::Offer;
@@ -73,8 +73,8 @@ enum Pass {
 }
 
 /// The reason why a step has no agent.
-enum Failure {
-    Blocked(Cause),
+enum PlacementFailure {
+    Blocked(ObstacleCause),
     OutOfChecks,
 }
 
@@ -97,16 +97,16 @@ pub(crate) struct Trial<'a> {
     /// The position of the agent at which the next search begins.
     cursor: usize,
     checks_left: usize,
-    findings: Findings,
+    findings: TrialFindings,
 }
 
 impl<'a> Trial<'a> {
     pub fn run(
-        services: &[Service],
+        services: &[PlannedApp],
         carry_over: &CarryOver,
         listing: &'a Listing,
         cx: &'a Context,
-    ) -> Findings {
+    ) -> TrialFindings {
         let placements =
             services.iter().map(|service| (service.app.id.clone(), service.empty_placement()));
         let networks =
@@ -122,10 +122,10 @@ impl<'a> Trial<'a> {
             balances: BTreeMap::new(),
             cursor: 0,
             checks_left: CHECKS_MAX,
-            findings: Findings::new(services, listing, cx),
+            findings: TrialFindings::new(services, listing, cx),
         };
 
-        let sets = VolumeSet::all(services.iter().flat_map(Service::members));
+        let sets = VolumeSet::all(services.iter().flat_map(PlannedApp::members));
         let steps = Step::all(services, &sets, carry_over, listing, cx);
         let suited = trial.drop_unsuited(steps);
 
@@ -153,7 +153,7 @@ impl<'a> Trial<'a> {
     }
 
     /// Counts the instances that stay, and frees those that end without a replacement.
-    fn prepare(&mut self, service: &Service) {
+    fn prepare(&mut self, service: &PlannedApp) {
         if let Some(placement) = self.placements.get_mut(&service.app.id) {
             for instance in &service.staying {
                 placement.add(&instance.agent);
@@ -169,7 +169,7 @@ impl<'a> Trial<'a> {
     }
 
     fn place_all(&mut self, mut pending: Vec<Step>) {
-        pending.retain(|step| step.kind != Kind::Later);
+        pending.retain(|step| step.kind != StepKind::Later);
         pending.sort_by_cached_key(Step::urgency);
 
         loop {
@@ -198,13 +198,13 @@ impl<'a> Trial<'a> {
     }
 
     /// Carries out a step, or changes nothing.
-    fn place(&mut self, step: &Step) -> Result<(), Failure> {
+    fn place(&mut self, step: &Step) -> Result<(), PlacementFailure> {
         if let Some(ban) = step.creation.as_ref().and_then(|creation| creation.ban(self.cx)) {
-            return Err(Failure::Blocked(Cause::Ban(ban.to_string())));
+            return Err(PlacementFailure::Blocked(ObstacleCause::Ban(ban.to_string())));
         }
         let (agent, taken) = self.find_agent(step, Pass::Current)?;
-        let balance = self.check_quotas(step).map_err(Failure::Blocked)?;
-        if step.kind == Kind::Run {
+        let balance = self.check_quotas(step).map_err(PlacementFailure::Blocked)?;
+        if step.kind == StepKind::Run {
             return Ok(());
         }
 
@@ -230,13 +230,13 @@ impl<'a> Trial<'a> {
     }
 
     /// Returns the balance of the step's role after the step.
-    fn check_quotas(&self, step: &Step) -> Result<Balance, Cause> {
+    fn check_quotas(&self, step: &Step) -> Result<Balance, ObstacleCause> {
         let role = &step.app.role;
         let Balance { mut taken, mut freed } = self.balances.get(role).cloned().unwrap_or_default();
         let mut needed = step.quantities();
         let mut held = step.old.as_ref().map(|old| old.resources.quantities()).unwrap_or_default();
 
-        if step.kind != Kind::StartFirst {
+        if step.kind != StepKind::StartFirst {
             // A room stays reserved through an update, so only its growth passes the quotas.
             if step.home.is_some() {
                 let kept = held.clone();
@@ -252,10 +252,10 @@ impl<'a> Trial<'a> {
             needed.iter().map(|(resource, _)| (resource.clone(), taken.get(resource))),
         );
         if let Some(shortage) = Shortage::find(quotas, role, &wanted, &freed) {
-            return Err(Cause::Quota(shortage));
+            return Err(ObstacleCause::Quota(shortage));
         }
         if let Some(resource) = quotas.withheld(role, &wanted, &freed) {
-            return Err(Cause::Withheld(resource));
+            return Err(ObstacleCause::Withheld(resource));
         }
 
         freed.add_all(&held);
@@ -267,7 +267,7 @@ impl<'a> Trial<'a> {
         &mut self,
         step: &Step,
         pass: Pass,
-    ) -> Result<(&'a ListedAgent, Resources), Failure> {
+    ) -> Result<(&'a ListedAgent, Resources), PlacementFailure> {
         let listing = self.listing;
         let positions: Box<dyn Iterator<Item = usize>> = match &step.home {
             Some(home) => Box::new(listing.position(&home.id).into_iter()),
@@ -282,7 +282,8 @@ impl<'a> Trial<'a> {
         let mut closest = Closest::default();
         for position in positions {
             let checks = step.instances.len().max(1);
-            self.checks_left = self.checks_left.checked_sub(checks).ok_or(Failure::OutOfChecks)?;
+            self.checks_left =
+                self.checks_left.checked_sub(checks).ok_or(PlacementFailure::OutOfChecks)?;
 
             let agent = &listing.agents[position];
             let offer = Offer::imagine(agent, &step.app.role, &self.offered(agent, step, pass));
@@ -296,7 +297,7 @@ impl<'a> Trial<'a> {
                 Err(misfits) => closest.consider(&offer, misfits),
             }
         }
-        Err(Failure::Blocked(Cause::Agents(closest)))
+        Err(PlacementFailure::Blocked(ObstacleCause::Agents(closest)))
     }
 
     fn offered(&self, agent: &ListedAgent, step: &Step, pass: Pass) -> Resources {
@@ -307,7 +308,7 @@ impl<'a> Trial<'a> {
         let mut free = self.free.get(&agent.id).unwrap_or(&agent.free).clone();
         if let Some(old) = &step.old
             && old.agent == agent.id
-            && step.kind != Kind::StartFirst
+            && step.kind != StepKind::StartFirst
         {
             free += &old.resources;
         }
@@ -356,10 +357,10 @@ impl<'a> Trial<'a> {
         }
     }
 
-    fn report(&mut self, step: &Step, failure: Failure, pass: Pass) {
+    fn report(&mut self, step: &Step, failure: PlacementFailure, pass: Pass) {
         match failure {
-            Failure::Blocked(cause) => self.findings.add(step, cause, pass == Pass::Empty),
-            Failure::OutOfChecks => self.findings.is_incomplete = true,
+            PlacementFailure::Blocked(cause) => self.findings.add(step, cause, pass == Pass::Empty),
+            PlacementFailure::OutOfChecks => self.findings.is_incomplete = true,
         }
     }
 }

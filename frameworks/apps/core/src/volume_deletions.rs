@@ -11,7 +11,7 @@ use crate::store::{Snapshot, Table};
 use crate::{InstanceId, VolumeId, tenant};
 
 #[derive(Serialize, Deserialize)]
-struct Record {
+struct DeletionRecord {
     #[serde(rename = "instance")]
     id: ReservationId,
     role: String,
@@ -19,7 +19,7 @@ struct Record {
 }
 
 pub(crate) fn restore(snapshot: &mut Snapshot, cx: &mut Context) {
-    for Record { id, role, agent } in snapshot.read(Table::VolumeDeletions) {
+    for DeletionRecord { id, role, agent } in snapshot.read(Table::VolumeDeletions) {
         charge(&id, cx);
         let owner = id.owner();
         cx.engine.delete(id, Deletion { owner, role, agent: agent.into() });
@@ -64,7 +64,8 @@ pub(crate) fn withdraw(id: &InstanceId, cx: &mut Context) {
 pub(crate) fn save(id: &ReservationId, cx: &mut Context) {
     match cx.engine.deletion(id) {
         Some(Deletion { role, agent, .. }) => {
-            let record = Record { id: id.clone(), role: role.clone(), agent: agent.to_string() };
+            let record =
+                DeletionRecord { id: id.clone(), role: role.clone(), agent: agent.to_string() };
             cx.store.put(Table::VolumeDeletions, record_name(id), &record);
         }
         None => cx.store.delete(Table::VolumeDeletions, record_name(id)),

@@ -10,7 +10,7 @@ use mezzo_apps_model::{App, PathId, PluginVolume, VolumeAccess};
 use crate::{Instance, InstanceId};
 
 /// The role, the driver and the name.
-type VolumeKey = (String, String, String);
+type ExternalVolumeKey = (String, String, String);
 
 /// A task that must end before an app's next instance can start.
 #[derive(Clone)]
@@ -22,7 +22,7 @@ pub(crate) struct Writer {
 #[derive(Default)]
 pub(crate) struct VolumeWriters {
     /// Sole writers sort first.
-    by_volume: BTreeMap<VolumeKey, BTreeSet<(VolumeAccess, InstanceId)>>,
+    by_volume: BTreeMap<ExternalVolumeKey, BTreeSet<(VolumeAccess, InstanceId)>>,
     /// The apps that would launch an instance but for a writer.
     waiting: BTreeMap<PathId, InstanceId>,
     /// The apps whose wait has ended.
@@ -87,7 +87,7 @@ impl VolumeWriters {
     }
 }
 
-fn written_by(app: &App) -> impl Iterator<Item = (VolumeKey, VolumeAccess)> {
+fn written_by(app: &App) -> impl Iterator<Item = (ExternalVolumeKey, VolumeAccess)> {
     let written =
         app.plugin_volumes().into_iter().filter(|volume| volume.access != VolumeAccess::Reader);
     written.map(|PluginVolume { driver, name, access }| ((app.role.clone(), driver, name), access))

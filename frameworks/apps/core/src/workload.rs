@@ -67,7 +67,7 @@ use launch_checks::LaunchChecks;
 use places::PlaceSearch;
 use pulls::Pulls;
 use quota::QuotaState;
-use rebalance::Rebalance;
+use rebalance::Rebalancing;
 use releases::{Releases, ReleasesRecord};
 use replacements::Replacements;
 pub(crate) use report::counted;
@@ -79,7 +79,7 @@ use runs::Runs;
 use scale_order::StopOrder;
 pub(crate) use scale_order::volumes_to_reclaim;
 use scaling::Scaling;
-use target::{Kind, Mark, Stage, Target};
+use target::{Mark, RolloutStage, Target, WorkloadKind};
 pub(crate) use tasks::CommitAnswer;
 
 use crate::autoscaler::Autoscaler;
@@ -116,7 +116,7 @@ pub(crate) struct WorkloadRecord {
     #[serde(skip_serializing_if = "Option::is_none")]
     scaling: Option<Scaling>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    rebalance: Option<Rebalance>,
+    rebalance: Option<Rebalancing>,
     #[serde(default, skip_serializing_if = "Replacements::is_empty")]
     replacements: Replacements,
     /// The state of the app's dependencies and volumes at its last completion.
@@ -128,7 +128,7 @@ pub(crate) struct WorkloadRecord {
 }
 
 /// The state of an app's part in a deployment.
-pub(crate) enum Progress {
+pub(crate) enum DeploymentProgress {
     Ongoing,
     Complete,
     Failed(String),
@@ -152,7 +152,7 @@ pub(crate) struct Workload {
     /// True until the instances have been compared with the constraints.
     may_have_excluded_agents: bool,
     watch: Option<Watch>,
-    resize: Option<resize::Attempt>,
+    resize: Option<resize::ResizeAttempt>,
     failed_starts: FailedStarts,
     gang_wait: GangWait,
     quota: QuotaState,
@@ -168,7 +168,7 @@ impl Workload {
         let record = WorkloadRecord { id: app.id.clone(), removed: true, ..Default::default() };
         let releases = Releases::new(app.clone());
         let instances = Instances::new(Target::new(&releases, app.instances, false));
-        let resize = resize::Attempt::of(app);
+        let resize = resize::ResizeAttempt::of(app);
         Workload {
             record,
             instances,
@@ -212,7 +212,7 @@ impl Workload {
         &self.instances.target().app
     }
 
-    fn kind(&self) -> Kind {
+    fn kind(&self) -> WorkloadKind {
         self.instances.target().kind
     }
 
@@ -253,7 +253,7 @@ impl Workload {
             }
         }
 
-        self.resize = resize::Attempt::of(app);
+        self.resize = resize::ResizeAttempt::of(app);
         self.quota.shortage = None;
         self.gang_wait.reset_delay();
         self.instances.change_delays(DelayChange::ResetAll, cx);
@@ -293,7 +293,7 @@ impl Workload {
     /// Stops the instances of an app with one instance per agent that its constraints no longer
     /// allow. A mistyped constraint must not end the app.
     fn leave_excluded_agents(&mut self, cx: &mut Context) {
-        if self.kind() != Kind::PerAgent || self.releases.conditions.are_limiting() {
+        if self.kind() != WorkloadKind::PerAgent || self.releases.conditions.are_limiting() {
             self.may_have_excluded_agents = false;
             return;
         }
@@ -356,7 +356,7 @@ impl Workload {
 
     /// Returns the instances with volumes that stop if the app is scaled to `count`.
     pub fn stopped_by_scaling(&self, count: u32) -> Vec<&Instance> {
-        if self.kind() != Kind::Resident {
+        if self.kind() != WorkloadKind::Resident {
             return Vec::new();
         }
         let slots = self.stop_order().surplus_slots(&self.instances, count);
@@ -506,12 +506,12 @@ impl Workload {
 
     /// Returns the basis of the completion that keeps the newest release from running.
     pub fn basis(&self) -> Option<&Basis> {
-        let has_completion = self.kind() == Kind::Job || self.completed() > 0;
+        let has_completion = self.kind() == WorkloadKind::Job || self.completed() > 0;
         if has_completion && self.releases.is_proven() { self.record.basis.as_ref() } else { None }
     }
 
     /// Acts on the changes since the last call.
-    pub fn converge(&mut self, cx: &mut Context) -> Progress {
+    pub fn converge(&mut self, cx: &mut Context) -> DeploymentProgress {
         self.instances.change_delays(DelayChange::Expire, cx);
         self.set_timer(AppTimer::Backoff, self.instances.delays().shortest(cx.now), cx);
         if !self.record.removed {
@@ -524,17 +524,17 @@ impl Workload {
                 self.search.pulls = Pulls::default();
                 self.search.checks = LaunchChecks::default();
             }
-            return Progress::Complete;
+            return DeploymentProgress::Complete;
         }
 
         // Only a new maximum of available instances counts as progress.
         let done = self.instances.count(Mark::Done);
-        let Some(watch) = &mut self.watch else { return Progress::Ongoing };
+        let Some(watch) = &mut self.watch else { return DeploymentProgress::Ongoing };
         if done > watch.best {
             watch.best = done;
             self.restart_deadline(cx);
         }
-        self.exceeded_limit().map_or(Progress::Ongoing, Progress::Failed)
+        self.exceeded_limit().map_or(DeploymentProgress::Ongoing, DeploymentProgress::Failed)
     }
 
     fn advance(&mut self, cx: &mut Context) {
@@ -558,7 +558,7 @@ impl Workload {
             self.advance_gang(job, cx);
         }
 
-        if self.kind() != Kind::Job {
+        if self.kind() != WorkloadKind::Job {
             let capacity = self.capacity();
             let order = self.stop_order();
             rollout::scale(&mut self.instances, capacity, order, &self.record.replacements, cx);
@@ -687,7 +687,7 @@ impl Workload {
         match self.kind() {
             _ if self.record.removed => self.instances.iter().all(Instance::may_stop_later),
             _ if !self.releases.conditions.is_empty() => false,
-            Kind::Job => true,
+            WorkloadKind::Job => true,
             _ => self.capacity().is_reached(&self.instances) || self.is_within_bounds(),
         }
     }
@@ -702,7 +702,7 @@ impl Workload {
         if conditions.needs_run {
             return self.runs().last().is_some_and(|run| run.state == RunState::Succeeded);
         }
-        if self.kind() == Kind::Job || self.releases.is_proven() {
+        if self.kind() == WorkloadKind::Job || self.releases.is_proven() {
             return true;
         }
 
@@ -724,7 +724,10 @@ impl Workload {
         } else {
             self.next_launches().1 > 0 || self.unplaced().chain(self.misfits()).next().is_some()
         };
-        if is_waiting && target.stage == Stage::Rolling && self.instances.count(Mark::Placed) == 0 {
+        if is_waiting
+            && target.stage == RolloutStage::Rolling
+            && self.instances.count(Mark::Placed) == 0
+        {
             cx.ensure_timer(Timer::App(self.id().clone(), AppTimer::StandIn), STAND_IN_DELAY);
         } else {
             self.set_timer(AppTimer::StandIn, None, cx);
@@ -772,7 +775,7 @@ impl Workload {
                     || self.awaits_silent_agents()
                     || cx.locks_out(self.app())
                     || !cx.images.view().knows_all(self.app())
-                    || self.resize.as_ref().is_some_and(resize::Attempt::awaits_agents)
+                    || self.resize.as_ref().is_some_and(resize::ResizeAttempt::awaits_agents)
                     || self.record.response_check.as_ref().is_some_and(ResponseCheck::is_awaited)
                     || self.instances.counts().unconfirmed > 0
                     || self.instances.count(Mark::Done)

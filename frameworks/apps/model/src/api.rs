@@ -2,7 +2,7 @@
 //!
 //! | Request below [`PREFIX`] | Response |
 //! |---|---|
-//! | `POST /apply` with [`Apply`] | [`Plan`] |
+//! | `POST /apply` with [`Apply`] | [`PlanSummary`] |
 //! | `GET /apps` | List of [`AppStatus`], for apps and jobs |
 //! | `GET /apps/ID` | [`AppStatus`] |
 //! | `GET /page/GROUP` | [`AppPage`] |
@@ -12,15 +12,15 @@
 //! | `GET /deployments/ID` | [`Deployment`], also if it has recently ended |
 //! | `POST /progress` with [`Progress`] | [`Deployment`] that combines the states of the named apps |
 //! | `POST /promote/ID` | [`Deployment`] that continues after its canaries or a pause |
-//! | `POST /rollback/ID` with [`Rollback`] | [`Plan`] |
+//! | `POST /rollback/ID` with [`Rollback`] | [`PlanSummary`] |
 //! | `GET /projects/ID` | [`Project`](crate::project::Project) that is the group, or that holds the app |
 //! | `POST /run/ID` with [`RunCommand`] | The id of the job that runs the command |
 //! | `POST /keep-alive/ID` | 204; that job continues |
 //! | `POST /rebalance/ID` | [`Rebalance`] that has started |
-//! | `POST /replace/ID` with [`Replace`] | [`Plan`] without a deployment |
-//! | `POST /restart` with [`Restart`] | [`Plan`] |
-//! | `POST /scale/GROUP` with [`Scale`] | [`Plan`] |
-//! | `POST /remove/ID` with [`Remove`] | [`Plan`] |
+//! | `POST /replace/ID` with [`Replace`] | [`PlanSummary`] without a deployment |
+//! | `POST /restart` with [`Restart`] | [`PlanSummary`] |
+//! | `POST /scale/GROUP` with [`Scale`] | [`PlanSummary`] |
+//! | `POST /remove/ID` with [`Remove`] | [`PlanSummary`] |
 //! | `POST /impact` with an [`Action`](mezzo_harms::Action) | [`Impact`](mezzo_harms::Impact); changes nothing |
 //! | `GET /versions/ID` | List of [`Version`], newest first |
 //! | `GET /secrets?role=ROLE` | List of [`SecretUse`] |
@@ -55,7 +55,7 @@
 //! | `POST /image/pin?name=IMAGE` | That image, which now stays without an app |
 //! | `DELETE /image?name=IMAGE[&force=true]` | 204. `force` gives up the rollbacks that need the image |
 //! | `GET /held` | List of [`Held`] |
-//! | `POST /adopt/ID` with [`Adopt`] | [`Plan`] |
+//! | `POST /adopt/ID` with [`Adopt`] | [`PlanSummary`] |
 //! | `DELETE /held/ID` | 204; kills the tasks of an app without a definition |
 //! | `GET /runs/ID` | List of [`Run`], oldest first |
 //! | `POST /runs/ID`, optionally with [`StartRun`] | [`Run`] that was started or queued |
@@ -150,8 +150,8 @@ pub struct Apply {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, ts(optional))]
     pub saved_images: Option<Vec<DeclaredImage>>,
-    /// The [`Plan::planned_at`] of the command's first dry run. Overwriting a release that has
-    /// begun later is a harm.
+    /// The [`PlanSummary::planned_at`] of the command's first dry run. Overwriting a release that
+    /// has begun later is a harm.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, ts(skip))]
     pub began_at: Option<Timestamp>,
@@ -444,9 +444,9 @@ pub enum NameKind {
 
 /// The effects of a request.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(ts_rs::TS))]
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "Plan"))]
 #[serde(rename_all = "camelCase")]
-pub struct Plan {
+pub struct PlanSummary {
     /// `None` for a dry run, and if nothing changes.
     pub deployment_id: Option<String>,
     /// An entry for each app of the request.
@@ -484,15 +484,16 @@ pub struct Plan {
     pub release: Option<ReleaseId>,
 }
 
-/// A request for the combined state of the apps of a [`Plan`], including the unchanged apps.
+/// A request for the combined state of the apps of a [`PlanSummary`], including the unchanged apps.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "camelCase")]
 pub struct Progress {
     pub deployment_id: Option<String>,
     pub releases: BTreeMap<PathId, Option<Timestamp>>,
-    /// See [`Plan::replaced_settings`]. An app that has these settings again counts as failed.
+    /// See [`PlanSummary::replaced_settings`]. An app that has these settings again counts as
+    /// failed.
     pub replaced_settings: BTreeMap<PathId, Timestamp>,
-    /// See [`Plan::release`]. Once it has succeeded, the next release may replace its apps.
+    /// See [`PlanSummary::release`]. Once it has succeeded, the next release may replace its apps.
     pub release: Option<ReleaseId>,
     /// Time since the plan. An app without a deployment fails after its `progressDeadline`.
     pub waited: Seconds,
@@ -638,7 +639,7 @@ pub struct AppStatus {
     #[serde(default)]
     #[cfg_attr(test, ts(as = "Option<_>", optional))]
     pub silent_agents: Vec<SilentAgent>,
-    pub instances: Vec<Instance>,
+    pub instances: Vec<InstanceStatus>,
     /// The deployment that is changing the app.
     pub deployment: Option<Deployment>,
     /// One sentence that says why instances are missing, unless they are just starting.
@@ -777,9 +778,9 @@ impl AppPage {
 
 /// An instance that has a task.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(ts_rs::TS))]
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "Instance"))]
 #[serde(rename_all = "camelCase")]
-pub struct Instance {
+pub struct InstanceStatus {
     pub index: u32,
     /// For a pod, the task of the first container that has not finished.
     pub task_id: String,
@@ -799,7 +800,7 @@ pub struct Instance {
     pub spare: bool,
 }
 
-/// The state of an [`Instance`].
+/// The state of an [`InstanceStatus`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]

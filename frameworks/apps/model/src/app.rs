@@ -10,10 +10,10 @@ use serde_json::Value;
 
 use crate::defaults::Defaulted;
 use crate::{
-    Artifact, COMPOSE_SERVICE_LABEL, Check, Container, EnvValue, ExecutorResources, Extensions,
-    HealthCheck, ImageDigests, KillSelection, Limit, Network, PathId, PersistentVolume,
-    PodContainer, PodVolume, PortDefinition, ReadinessCheck, Residency, ResourceLimits, Secret,
-    Timestamp, UnreachableStrategy, UpgradeStrategy, Volume, VolumeMode,
+    Artifact, COMPOSE_SERVICE_LABEL, Check, Container, ContainerVolume, EnvValue,
+    ExecutorResources, Extensions, HealthCheck, ImageDigests, KillSelection, Limit, Network,
+    PathId, PersistentVolume, PodContainer, PodVolume, PortDefinition, ReadinessCheck, Residency,
+    ResourceLimits, Secret, Timestamp, UnreachableStrategy, UpgradeStrategy, VolumeMode,
 };
 
 /// Names and values that describe an app, a port or a network.
@@ -250,7 +250,7 @@ impl App {
     }
 
     /// Returns the volumes of all kinds.
-    pub fn volumes(&self) -> &[Volume] {
+    pub fn volumes(&self) -> &[ContainerVolume] {
         self.container.as_ref().map_or(&[], |container| &container.volumes)
     }
 

@@ -149,7 +149,7 @@ pub struct Operation {
     pub kind: OperationKind,
     /// Has neither volumes nor apps if the operation concerns only the storage.
     pub set: DataSet,
-    pub phase: Phase,
+    pub phase: OperationPhase,
     pub started_at: Timestamp,
     pub ended_at: Option<Timestamp>,
     /// The host that had the volumes at the start.
@@ -160,7 +160,7 @@ pub struct Operation {
     pub task: Option<StepTask>,
     /// The reason why the phase does not advance.
     pub waiting: Option<String>,
-    /// The work of the client in [`Phase::Copying`].
+    /// The work of the client in [`OperationPhase::Copying`].
     pub copy: Option<ClientCopy>,
     /// The cause of a failure, and the next step.
     pub error: Option<String>,
@@ -201,9 +201,9 @@ impl fmt::Display for OperationKind {
 
 /// The progress of an [`Operation`]. Each kind passes through some of the phases, in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(ts_rs::TS))]
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "Phase"))]
 #[serde(rename_all = "camelCase")]
-pub enum Phase {
+pub enum OperationPhase {
     /// An earlier operation uses the set or the repository.
     Queued,
     /// The only step of an operation that has no volumes.
@@ -214,7 +214,7 @@ pub enum Phase {
     Uploading,
     /// The bulk of the data is written to the new volumes while the apps run.
     Prefilling,
-    /// The set's tasks are being stopped. A restore does this after [`Phase::Restoring`].
+    /// The set's tasks are being stopped. A restore does this after [`OperationPhase::Restoring`].
     Stopping,
     /// The remaining changes are sent while the apps are paused or stopped.
     Snapshotting,
@@ -228,29 +228,29 @@ pub enum Phase {
     Failed,
 }
 
-impl Phase {
+impl OperationPhase {
     /// Returns whether the operation has succeeded or failed.
     pub fn has_ended(self) -> bool {
-        matches!(self, Phase::Succeeded | Phase::Failed)
+        matches!(self, OperationPhase::Succeeded | OperationPhase::Failed)
     }
 }
 
-impl fmt::Display for Phase {
+impl fmt::Display for OperationPhase {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str(match self {
-            Phase::Queued => "waiting for another operation",
-            Phase::Accessing => "accessing the storage",
-            Phase::Reserving => "creating the new volumes",
-            Phase::Uploading => "uploading",
-            Phase::Prefilling => "filling the new volumes",
-            Phase::Stopping => "stopping the apps",
-            Phase::Snapshotting => "uploading the last changes",
-            Phase::Committing => "completing the snapshot",
-            Phase::Restoring => "restoring",
-            Phase::Copying => "copying",
-            Phase::Starting => "starting the apps",
-            Phase::Succeeded => "succeeded",
-            Phase::Failed => "failed",
+            OperationPhase::Queued => "waiting for another operation",
+            OperationPhase::Accessing => "accessing the storage",
+            OperationPhase::Reserving => "creating the new volumes",
+            OperationPhase::Uploading => "uploading",
+            OperationPhase::Prefilling => "filling the new volumes",
+            OperationPhase::Stopping => "stopping the apps",
+            OperationPhase::Snapshotting => "uploading the last changes",
+            OperationPhase::Committing => "completing the snapshot",
+            OperationPhase::Restoring => "restoring",
+            OperationPhase::Copying => "copying",
+            OperationPhase::Starting => "starting the apps",
+            OperationPhase::Succeeded => "succeeded",
+            OperationPhase::Failed => "failed",
         })
     }
 }
@@ -267,7 +267,8 @@ pub struct StepTask {
 /// Two running tasks between which the client pipes tar. The client reports at intervals that it
 /// still copies, runs `sync` in the target, and then confirms the copy.
 ///
-/// The set is stopped only after the first such report, which must come in [`Phase::Stopping`].
+/// The set is stopped only after the first such report, which must come in
+/// [`OperationPhase::Stopping`].
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(ts_rs::TS))]
 pub struct ClientCopy {

@@ -8,7 +8,9 @@
 //! 0.2 has reserved a service's whole limit of memory, and has pinned no image. The next release
 //! pins the image.
 
-use crate::{App, ImageVolumes, Parameter, ProjectMount, UnreachableStrategy, Volume, VolumeMode};
+use crate::{
+    App, ContainerVolume, ImageVolumes, Parameter, ProjectMount, UnreachableStrategy, VolumeMode,
+};
 
 /// Key of the label with the name of a Compose service.
 pub const COMPOSE_SERVICE_LABEL: &str = "com.docker.compose.service";
@@ -84,7 +86,11 @@ impl App {
     }
 
     /// Converts an entry that mounts the directory `_data` of a persistent volume.
-    fn mount_for(&self, volume: &Volume, successors: &[ProjectMount]) -> Option<ProjectMount> {
+    fn mount_for(
+        &self,
+        volume: &ContainerVolume,
+        successors: &[ProjectMount],
+    ) -> Option<ProjectMount> {
         let name = data_directory_of(volume)?;
         let (_, persistent) = self.persistent_volumes().find(|(own, _)| *own == name)?;
         let mut mount = ProjectMount {
@@ -119,6 +125,6 @@ impl App {
 }
 
 /// Returns the name of the persistent volume whose `_data` the entry mounts.
-fn data_directory_of(volume: &Volume) -> Option<&str> {
+fn data_directory_of(volume: &ContainerVolume) -> Option<&str> {
     volume.host_path.as_ref()?.strip_suffix("/_data")
 }

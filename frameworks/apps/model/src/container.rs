@@ -15,7 +15,7 @@ pub struct Container {
     pub docker: Option<Docker>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub linux_info: Option<LinuxInfo>,
-    pub volumes: Vec<Volume>,
+    pub volumes: Vec<ContainerVolume>,
     /// Set exactly if the app does not use the host's network.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub port_mappings: Option<Vec<PortMapping>>,
@@ -97,9 +97,9 @@ pub enum IpcMode {
 /// A directory or file in the container. Exactly one of `host_path`, `persistent`, `external`,
 /// `secret` and `image` is set.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
+#[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields, rename = "Volume"))]
 #[serde(default, rename_all = "camelCase")]
-pub struct Volume {
+pub struct ContainerVolume {
     pub container_path: String,
     /// A path on the agent, or the `container_path` of a persistent volume of the same app.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -122,44 +122,52 @@ pub struct Volume {
     pub mode: Option<VolumeMode>,
 }
 
-impl Volume {
+impl ContainerVolume {
     /// Returns a mount of a path of the agent or of the sandbox.
-    pub fn host(container_path: &str, host_path: &str, mode: VolumeMode) -> Volume {
-        Volume {
+    pub fn host(container_path: &str, host_path: &str, mode: VolumeMode) -> ContainerVolume {
+        ContainerVolume {
             host_path: Some(host_path.to_owned()),
             mode: Some(mode),
-            ..Volume::at(container_path)
+            ..ContainerVolume::at(container_path)
         }
     }
 
     /// Returns a persistent volume, which lies in the sandbox under `name`.
-    pub fn persistent(name: &str, size_mb: u64) -> Volume {
+    pub fn persistent(name: &str, size_mb: u64) -> ContainerVolume {
         let persistent = PersistentVolume { size: size_mb, ..PersistentVolume::default() };
-        Volume { persistent: Some(persistent), ..Volume::at(name) }
+        ContainerVolume { persistent: Some(persistent), ..ContainerVolume::at(name) }
     }
 
     /// Returns a mount of a plugin's volume.
-    pub fn external(container_path: &str, external: ExternalVolume, mode: VolumeMode) -> Volume {
-        Volume { external: Some(external), mode: Some(mode), ..Volume::at(container_path) }
-    }
-
-    /// Returns a file with the entry `key` of the app's `secrets`.
-    pub fn secret(container_path: &str, key: &str) -> Volume {
-        Volume { secret: Some(key.to_owned()), ..Volume::at(container_path) }
-    }
-
-    /// Returns a read-only mount of an image, or of one `file` of that image.
-    pub fn image(container_path: &str, image: &str, file: Option<&str>) -> Volume {
-        Volume {
-            image: Some(image.to_owned()),
-            image_file: file.map(str::to_owned),
-            mode: Some(VolumeMode::Ro),
-            ..Volume::at(container_path)
+    pub fn external(
+        container_path: &str,
+        external: ExternalVolume,
+        mode: VolumeMode,
+    ) -> ContainerVolume {
+        ContainerVolume {
+            external: Some(external),
+            mode: Some(mode),
+            ..ContainerVolume::at(container_path)
         }
     }
 
-    fn at(container_path: &str) -> Volume {
-        Volume { container_path: container_path.to_owned(), ..Volume::default() }
+    /// Returns a file with the entry `key` of the app's `secrets`.
+    pub fn secret(container_path: &str, key: &str) -> ContainerVolume {
+        ContainerVolume { secret: Some(key.to_owned()), ..ContainerVolume::at(container_path) }
+    }
+
+    /// Returns a read-only mount of an image, or of one `file` of that image.
+    pub fn image(container_path: &str, image: &str, file: Option<&str>) -> ContainerVolume {
+        ContainerVolume {
+            image: Some(image.to_owned()),
+            image_file: file.map(str::to_owned),
+            mode: Some(VolumeMode::Ro),
+            ..ContainerVolume::at(container_path)
+        }
+    }
+
+    fn at(container_path: &str) -> ContainerVolume {
+        ContainerVolume { container_path: container_path.to_owned(), ..ContainerVolume::default() }
     }
 }
 

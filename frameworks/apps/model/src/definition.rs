@@ -18,8 +18,8 @@ pub use self::extensions::{
 };
 pub use self::patch::{Patch, apply_merge_patch};
 use crate::{
-    Artifact, Engine, EnvValue, HealthCheck, Labels, Limit, Network, Parameter, PathId,
-    PortDefinition, PortMapping, Secret, SecretRef, UnreachableStrategy, Volume,
+    Artifact, ContainerVolume, Engine, EnvValue, HealthCheck, Labels, Limit, Network, Parameter,
+    PathId, PortDefinition, PortMapping, Secret, SecretRef, UnreachableStrategy,
 };
 
 /// The fields of an [`App`](crate::App) that a request sets. The scheduler validates them.
@@ -115,7 +115,7 @@ pub struct ContainerFields {
     #[serde(skip_serializing_if = "is_default")]
     pub docker: DockerFields,
     #[serde(skip_serializing_if = "is_default")]
-    pub volumes: Option<Vec<Volume>>,
+    pub volumes: Option<Vec<ContainerVolume>>,
     /// An empty list prevents Marathon's default port.
     #[serde(skip_serializing_if = "is_default")]
     pub port_mappings: Option<Vec<PortMapping>>,

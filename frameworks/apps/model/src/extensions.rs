@@ -120,7 +120,7 @@ pub struct Extensions {
     pub pre_stop: Option<PreStop>,
     /// Overrides the app's `instances`, unless that is 0.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub instances: Option<Instances>,
+    pub instances: Option<InstanceRule>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub autoscale: Option<Autoscale>,
     /// Makes the definition a job, whose tasks run to completion. Its `instances` is then 0.
@@ -241,9 +241,9 @@ pub struct PreStop {
 
 /// A number of instances that follows the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(ts_rs::TS))]
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "Instances"))]
 #[serde(rename_all = "camelCase")]
-pub enum Instances {
+pub enum InstanceRule {
     /// One instance on each agent that meets the constraints.
     Every,
 }

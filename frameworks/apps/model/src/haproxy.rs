@@ -74,7 +74,8 @@ impl App {
     /// `--haproxy-group`.
     pub fn label_routes(&self, group: Option<&str>) -> LabelRoutes {
         let keys = self.mezzo.routes.iter().map(Route::key).collect();
-        let mut translation = Translation { app: self, keys, result: LabelRoutes::default() };
+        let mut translation =
+            HaproxyTranslation { app: self, keys, result: LabelRoutes::default() };
         match group {
             None => translation.ignore_all(PREFIX, IgnoredLabel::NoFlag),
             Some(_) if self.mezzo.job.is_some() => {
@@ -92,14 +93,14 @@ impl App {
     }
 }
 
-struct Translation<'a> {
+struct HaproxyTranslation<'a> {
     app: &'a App,
     /// The keys of all routes so far.
     keys: BTreeSet<RouteKey>,
     result: LabelRoutes,
 }
 
-impl<'a> Translation<'a> {
+impl<'a> HaproxyTranslation<'a> {
     fn add_ports(&mut self, group: &str) {
         let app = self.app;
         let port_count = app.ports().count();

@@ -80,8 +80,8 @@ pub use check::{
     IpProtocol, ReadinessCheck, Scheme, TcpCheck,
 };
 pub use container::{
-    Container, DiskType, Docker, Engine, ExternalVolume, IpcInfo, IpcMode, LinuxInfo, Parameter,
-    PersistentVolume, Seccomp, Volume, VolumeMode, persistent_volume_name,
+    Container, ContainerVolume, DiskType, Docker, Engine, ExternalVolume, IpcInfo, IpcMode,
+    LinuxInfo, Parameter, PersistentVolume, Seccomp, VolumeMode, persistent_volume_name,
 };
 pub use definition::{
     AppDefinition, AutoscaleFields, BackupFields, ContainerFields, DockerFields, ExtensionFields,
@@ -92,7 +92,9 @@ pub use deployment::{
     CurrentAction, DeploymentAction, DeploymentPlan, DeploymentStep, ReadinessResult,
 };
 pub use docker_check::DockerCheck;
-pub use extensions::{Extensions, GiveUp, Instances, OnFailure, PreStop, Promote, RestartPolicy};
+pub use extensions::{
+    Extensions, GiveUp, InstanceRule, OnFailure, PreStop, Promote, RestartPolicy,
+};
 pub use external_volume::{PluginVolume, VolumeAccess};
 pub use file::{ConfigFile, FileMode, FileModeError, FileOwner};
 pub use gang::{GANG_SIZE_MAX, Gang, GangLaunch};

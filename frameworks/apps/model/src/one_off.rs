@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::api::RunCommand;
 use crate::{
-    App, Container, EnvValue, Extensions, Invalid, Job, Labels, PathId, Transfer,
-    UnreachableStrategy, Volume, VolumeMode, task,
+    App, Container, ContainerVolume, EnvValue, Extensions, Invalid, Job, Labels, PathId, Transfer,
+    UnreachableStrategy, VolumeMode, task,
 };
 
 /// The key `mezzo.job.oneOff`. Such a job starts at most one process, and is then removed.
@@ -104,7 +104,7 @@ impl App {
         container
     }
 
-    fn can_share(&self, volume: &Volume) -> bool {
+    fn can_share(&self, volume: &ContainerVolume) -> bool {
         let is_read_only = volume.mode != Some(VolumeMode::Rw);
         match (&volume.external, &volume.host_path) {
             (Some(external), _) => is_read_only || external.shared,

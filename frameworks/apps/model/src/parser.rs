@@ -16,7 +16,7 @@ use mezzo_types::UNRESERVED_ROLE;
 use serde::Deserialize;
 use serde_json::Value;
 
-use self::findings::Findings;
+use self::findings::ParserFindings;
 pub use self::group::{Definitions, GroupDefinition, GroupUpdate};
 pub use self::ignored::{ignored_settings, similar_key};
 use self::old_notation::OldNotation;
@@ -157,7 +157,7 @@ impl<'a> Parser<'a> {
             return Err(Invalid::at("/", "must be an object"));
         }
 
-        let mut findings = Findings::default();
+        let mut findings = ParserFindings::default();
         let id = match (id, merge) {
             (Some(id), _) => Some(id.clone()),
             (None, Merge::Nothing) => findings.take(member_id(group, &body)),

@@ -34,7 +34,8 @@ impl From<crate::RouteProtocol> for RouteProtocol {
 /// Stands for [`routing::RouterStatus`], whose parts do not derive `TS` either.
 #[derive(Serialize, Deserialize, ts_rs::TS)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct RouterStatus {
+#[ts(rename = "RouterStatus")]
+pub(crate) struct RouterStatusShape {
     name: String,
     http_ports: Vec<u16>,
     https_port: Option<u16>,
@@ -78,7 +79,7 @@ fn router_status_matches_its_declaration() {
         broken_paths: vec![path],
     });
 
-    assert_eq!(json!(from_value::<RouterStatus>(sent.clone()).unwrap()), sent);
+    assert_eq!(json!(from_value::<RouterStatusShape>(sent.clone()).unwrap()), sent);
 }
 
 #[test]
@@ -88,7 +89,7 @@ fn generated_file_is_current() {
         .with::<api::Apply>()
         .with::<api::Explanation>()
         .with::<api::NetworkStatus>()
-        .with::<api::Plan>()
+        .with::<api::PlanSummary>()
         .with::<api::Remove>()
         .with::<api::Replace>()
         .with::<api::Restart>()

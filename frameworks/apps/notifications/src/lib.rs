@@ -2,8 +2,8 @@
 //! describes the behaviour.
 //!
 //! In each round, the shell passes the outcomes of requests to the [`Notifier`], and calls
-//! [`advance`](Notifier::advance) with the stored journal. It then stores the changed [`Records`],
-//! and sends the new [`Request`]s.
+//! [`advance`](Notifier::advance) with the stored journal. It then stores the changed
+//! [`TargetRecords`], and sends the new [`WebhookRequest`]s.
 //!
 //! | Module | Contents |
 //! |---|---|
@@ -37,8 +37,8 @@ pub use error::TargetError;
 pub use message::Message;
 pub use networks::AllowedNetworks;
 pub use notifier::Notifier;
-pub use records::{RECORD_PREFIX, Records};
-pub use request::{Request, Ticket};
-pub use target::{Rights, Round, Settings};
+pub use records::{RECORD_PREFIX, TargetRecords};
+pub use request::{Ticket, WebhookRequest};
+pub use target::{Rights, Round, TargetSecrets};
 pub use target_id::TargetId;
 pub use template::{TemplateError, render};

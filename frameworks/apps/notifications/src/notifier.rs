@@ -10,8 +10,11 @@ use serde::de::DeserializeOwned;
 use crate::api::TargetStatus;
 use crate::outbox::Outbox;
 use crate::records::{NETWORKS_KEY, PROGRESS_PREFIX, SETTINGS_PREFIX, progress_key, settings_key};
-use crate::target::Target;
-use crate::{AllowedNetworks, Records, Request, Round, Settings, TargetError, TargetId, Ticket};
+use crate::target::NotificationTarget;
+use crate::{
+    AllowedNetworks, Round, TargetError, TargetId, TargetRecords, TargetSecrets, Ticket,
+    WebhookRequest,
+};
 
 /// Maximum number of targets. It bounds the connections, and the work for each new entry. The
 /// top-level roles get shares of this number.
@@ -22,9 +25,9 @@ pub(crate) const ROLE_TARGETS_MAX: usize = 10;
 /// Decides which requests to send, and when.
 #[derive(Default)]
 pub struct Notifier {
-    targets: BTreeMap<TargetId, Target>,
+    targets: BTreeMap<TargetId, NotificationTarget>,
     networks: AllowedNetworks,
-    records: Records,
+    records: TargetRecords,
     /// Number of targets that this leader has added.
     generation: u64,
     /// The journal's sequence at the last pass over the targets; `None` after a target's change.
@@ -47,7 +50,7 @@ impl Notifier {
                 None => Outbox::new(now, journal.sequence()),
             };
             let settings = decode(records, &settings_key(&id));
-            notifier.targets.insert(id.clone(), Target::new(id, 0, settings, outbox));
+            notifier.targets.insert(id.clone(), NotificationTarget::new(id, 0, settings, outbox));
         }
 
         // A leader may have ended between the two writes of a new target.
@@ -58,7 +61,7 @@ impl Notifier {
     }
 
     pub fn has_unreadable_targets(&self) -> bool {
-        self.targets.values().any(Target::is_unreadable)
+        self.targets.values().any(NotificationTarget::is_unreadable)
     }
 
     /// Resumes the targets whose records have become readable.
@@ -83,7 +86,7 @@ impl Notifier {
         &mut self,
         now: Now,
         id: TargetId,
-        settings: Settings,
+        settings: TargetSecrets,
         journal: &Journal,
     ) -> Result<(), TargetError> {
         let outbox = if let Some(replaced) = self.targets.get(&id) {
@@ -95,7 +98,10 @@ impl Notifier {
 
         self.generation += 1;
         self.records.put_secret(settings_key(&id), &settings);
-        self.targets.insert(id.clone(), Target::new(id, self.generation, Some(settings), outbox));
+        self.targets.insert(
+            id.clone(),
+            NotificationTarget::new(id, self.generation, Some(settings), outbox),
+        );
         self.last_pass = None;
         Ok(())
     }
@@ -115,7 +121,7 @@ impl Notifier {
     ///
     /// # Errors
     /// The target does not exist, is suspended, or gets too many tests.
-    pub fn test(&mut self, now: Now, id: &TargetId) -> Result<Request, TargetError> {
+    pub fn test(&mut self, now: Now, id: &TargetId) -> Result<WebhookRequest, TargetError> {
         self.targets.get_mut(id).ok_or_else(|| TargetError::Unknown(id.clone()))?.test(now)
     }
 
@@ -174,7 +180,7 @@ impl Notifier {
 
     /// Returns the requests to send after storing the [records](Self::records). A round without
     /// news visits no target.
-    pub fn advance(&mut self, round: &Round<'_>) -> Vec<Request> {
+    pub fn advance(&mut self, round: &Round<'_>) -> Vec<WebhookRequest> {
         let pass = Some(round.journal.sequence());
         if self.last_pass == pass && !self.deadline_ns.is_some_and(|time| round.now.reached(time)) {
             return Vec::new();
@@ -197,7 +203,7 @@ impl Notifier {
         self.deadline_ns
     }
 
-    pub fn records(&mut self) -> &mut Records {
+    pub fn records(&mut self) -> &mut TargetRecords {
         &mut self.records
     }
 

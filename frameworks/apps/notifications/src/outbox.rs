@@ -24,7 +24,7 @@ const RETRIES: Pauses = Pauses { first: Duration::from_secs(5), longest: Duratio
 /// The stored part of an [`Outbox`].
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Progress {
+pub(crate) struct OutboxProgress {
     /// The target needs no news up to this sequence.
     cursor: u64,
     /// The last sequence of the message that the receiver has not accepted yet.
@@ -35,7 +35,7 @@ pub(crate) struct Progress {
 }
 
 pub(crate) struct Outbox {
-    progress: Progress,
+    progress: OutboxProgress,
     is_changed: bool,
     is_sending: bool,
     backoff: Backoff,
@@ -48,10 +48,13 @@ pub(crate) struct Outbox {
 impl Outbox {
     /// Creates an outbox for the news after `cursor`.
     pub fn new(now: Now, cursor: u64) -> Self {
-        Self { is_changed: true, ..Self::restore(now, Progress { cursor, ..Progress::default() }) }
+        Self {
+            is_changed: true,
+            ..Self::restore(now, OutboxProgress { cursor, ..OutboxProgress::default() })
+        }
     }
 
-    pub fn restore(now: Now, progress: Progress) -> Self {
+    pub fn restore(now: Now, progress: OutboxProgress) -> Self {
         // A time in the future counts as now, so a wrong clock costs at most one interval.
         let elapsed = progress.attempted.map_or(MESSAGE_INTERVAL, |time| {
             time_of(now).duration_since(time).try_into().unwrap_or_default()
@@ -81,7 +84,7 @@ impl Outbox {
         self.progress.pending.is_some() && self.progress.status.is_failing()
     }
 
-    pub fn take_change(&mut self) -> Option<&Progress> {
+    pub fn take_change(&mut self) -> Option<&OutboxProgress> {
         std::mem::take(&mut self.is_changed).then_some(&self.progress)
     }
 

@@ -23,7 +23,7 @@ pub(crate) fn progress_key(id: &TargetId) -> String {
 /// The changes that the masters lack. The shell stores and clears `plain`, and then `secret`. The
 /// two writes let cursors and removals pass a master that has the wrong key.
 #[derive(Default)]
-pub struct Records {
+pub struct TargetRecords {
     /// New values, or `None` for a deletion.
     pub plain: BTreeMap<String, Option<Vec<u8>>>,
     /// New values that must be encrypted.
@@ -32,7 +32,7 @@ pub struct Records {
     pub refusal: Option<String>,
 }
 
-impl Records {
+impl TargetRecords {
     pub(crate) fn put(&mut self, key: String, value: &impl Serialize) {
         self.plain.insert(key, Some(encode(value)));
     }

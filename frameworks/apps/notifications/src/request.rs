@@ -3,7 +3,7 @@
 use crate::{Message, TargetId, TemplateError, template};
 
 /// A message or a heartbeat. The URL is a secret, so this type has no `Debug`.
-pub struct Request {
+pub struct WebhookRequest {
     pub ticket: Ticket,
     pub url: String,
     /// `None` for a heartbeat, which the shell sends only if a leading master answers.
@@ -17,17 +17,17 @@ pub struct Ticket {
     pub target: TargetId,
     /// Tells a target from an earlier target with the same name.
     pub(crate) generation: u64,
-    pub(crate) purpose: Purpose,
+    pub(crate) purpose: RequestPurpose,
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Purpose {
+pub(crate) enum RequestPurpose {
     News,
     Heartbeat,
     Test,
 }
 
-impl Request {
+impl WebhookRequest {
     /// Returns the JSON to post. Call this outside the leader's loop, because it runs the template.
     ///
     /// # Errors

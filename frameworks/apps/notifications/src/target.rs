@@ -22,8 +22,8 @@ use serde::{Deserialize, Serialize};
 use crate::api::{DeliveryStatus, NewTarget, Selection, TargetStatus};
 use crate::outbox::Outbox;
 use crate::records::{progress_key, settings_key};
-use crate::request::Purpose;
-use crate::{Message, Records, Request, TargetError, TargetId, Ticket, template};
+use crate::request::RequestPurpose;
+use crate::{Message, TargetError, TargetId, TargetRecords, Ticket, WebhookRequest, template};
 
 /// Interval of the heartbeats, and of the checks whether a suspended target may send again.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_mins(1);
@@ -50,7 +50,7 @@ pub struct Round<'a> {
 
 /// The encrypted record of a target.
 #[derive(Serialize, Deserialize)]
-pub struct Settings {
+pub struct TargetSecrets {
     url: String,
     on: Selection,
     heartbeat: Option<String>,
@@ -62,7 +62,7 @@ pub struct Settings {
     is_restricted: Option<bool>,
 }
 
-impl Settings {
+impl TargetSecrets {
     /// Checks a new target. The shell must check the addresses of its [URLs](Self::urls).
     ///
     /// # Errors
@@ -103,11 +103,11 @@ impl Settings {
     }
 }
 
-pub(crate) struct Target {
+pub(crate) struct NotificationTarget {
     id: TargetId,
     generation: u64,
     /// `None` while the record is unreadable.
-    settings: Option<Settings>,
+    settings: Option<TargetSecrets>,
     /// True if the target is restricted to an author who has lost the permission for it.
     has_lost_author: bool,
     has_unstored_settings: bool,
@@ -118,8 +118,13 @@ pub(crate) struct Target {
     tests: TokenBucket,
 }
 
-impl Target {
-    pub fn new(id: TargetId, generation: u64, settings: Option<Settings>, outbox: Outbox) -> Self {
+impl NotificationTarget {
+    pub fn new(
+        id: TargetId,
+        generation: u64,
+        settings: Option<TargetSecrets>,
+        outbox: Outbox,
+    ) -> Self {
         Self {
             id,
             generation,
@@ -138,7 +143,7 @@ impl Target {
     }
 
     pub fn urls(&self) -> impl Iterator<Item = &str> {
-        self.settings.iter().flat_map(Settings::urls).map(|(_, url)| url)
+        self.settings.iter().flat_map(TargetSecrets::urls).map(|(_, url)| url)
     }
 
     pub fn is_unreadable(&self) -> bool {
@@ -152,7 +157,7 @@ impl Target {
         }
     }
 
-    pub fn store_progress(&mut self, records: &mut Records) {
+    pub fn store_progress(&mut self, records: &mut TargetRecords) {
         if let Some(progress) = self.outbox.take_change() {
             records.put(progress_key(&self.id), progress);
         }
@@ -162,7 +167,11 @@ impl Target {
     }
 
     /// Adds the requests that are due, and returns the time at which to call again.
-    pub fn advance(&mut self, round: &Round<'_>, requests: &mut Vec<Request>) -> Option<u64> {
+    pub fn advance(
+        &mut self,
+        round: &Round<'_>,
+        requests: &mut Vec<WebhookRequest>,
+    ) -> Option<u64> {
         self.check_author(round.rights);
         let (Some(settings), false) = (&self.settings, self.has_lost_author) else {
             // The cursor stays, so a target that is repaired gets the news that it has missed.
@@ -175,7 +184,7 @@ impl Target {
             if round.is_read_only {
                 message.mark_unstored();
             }
-            requests.push(self.request(Purpose::News, &settings.url, Some(message)));
+            requests.push(self.request(RequestPurpose::News, &settings.url, Some(message)));
         }
 
         // The monitor must not vouch for a cluster whose messages do not arrive.
@@ -184,7 +193,7 @@ impl Target {
             && round.now.reached(self.next_heartbeat_ns)
         {
             self.next_heartbeat_ns = round.now.plus(HEARTBEAT_INTERVAL);
-            requests.push(self.request(Purpose::Heartbeat, url, None));
+            requests.push(self.request(RequestPurpose::Heartbeat, url, None));
         }
 
         let next_heartbeat = monitor.map(|_| self.next_heartbeat_ns);
@@ -203,12 +212,12 @@ impl Target {
         }
     }
 
-    pub fn test(&mut self, now: Now) -> Result<Request, TargetError> {
+    pub fn test(&mut self, now: Now) -> Result<WebhookRequest, TargetError> {
         if !self.tests.try_take(now.mono_ns, TEST_RATE, 1) {
             return Err(TargetError::TooManyTests);
         }
         let url = &self.settings.as_ref().ok_or(TargetError::Unreadable)?.url;
-        Ok(self.request(Purpose::Test, url, Some(Message::sample(&self.id, now))))
+        Ok(self.request(RequestPurpose::Test, url, Some(Message::sample(&self.id, now))))
     }
 
     pub fn finish(&mut self, now: Now, ticket: &Ticket, outcome: Result<(), String>) {
@@ -216,13 +225,13 @@ impl Target {
             return;
         }
         match ticket.purpose {
-            Purpose::News => self.outbox.finish(now, outcome),
-            Purpose::Test => self.outbox.record(now, outcome),
-            Purpose::Heartbeat => self.heartbeats.record(time_of(now), outcome),
+            RequestPurpose::News => self.outbox.finish(now, outcome),
+            RequestPurpose::Test => self.outbox.record(now, outcome),
+            RequestPurpose::Heartbeat => self.heartbeats.record(time_of(now), outcome),
         }
     }
 
-    pub fn status(&self, records: &Records) -> TargetStatus {
+    pub fn status(&self, records: &TargetRecords) -> TargetStatus {
         let suspension = self.is_unreadable().then(|| TargetError::Unreadable.to_string());
         let problem = suspension
             .or_else(|| self.has_lost_author.then(|| TargetError::AuthorDenied.to_string()))
@@ -244,8 +253,13 @@ impl Target {
         }
     }
 
-    fn request(&self, purpose: Purpose, url: &str, message: Option<Message>) -> Request {
-        Request {
+    fn request(
+        &self,
+        purpose: RequestPurpose,
+        url: &str,
+        message: Option<Message>,
+    ) -> WebhookRequest {
+        WebhookRequest {
             ticket: Ticket { target: self.id.clone(), generation: self.generation, purpose },
             url: url.to_owned(),
             message,

@@ -10,7 +10,7 @@ use mezzo_journal::{Entry, Journal, Kind, Note, Subject, SubjectKind};
 use mezzo_types::Now;
 
 use crate::api::NewTarget;
-use crate::{Message, Notifier, Request, Rights, Round, Settings, TargetId};
+use crate::{Message, Notifier, Rights, Round, TargetId, TargetSecrets, WebhookRequest};
 
 /// The app that no author may view.
 const HIDDEN: &str = "/shop/hidden";
@@ -64,7 +64,7 @@ impl World {
     }
 
     fn put(&mut self, path: &str, new: NewTarget) {
-        let settings = Settings::new(&id(path), new, None).unwrap();
+        let settings = TargetSecrets::new(&id(path), new, None).unwrap();
         self.notifier.put(self.now, id(path), settings, &self.journal).unwrap();
     }
 
@@ -80,7 +80,7 @@ impl World {
         self.now = self.now.advanced(Duration::from_secs(seconds));
     }
 
-    fn round(&mut self) -> Vec<Request> {
+    fn round(&mut self) -> Vec<WebhookRequest> {
         let requests = self.notifier.advance(&Round {
             now: self.now,
             journal: &self.journal,

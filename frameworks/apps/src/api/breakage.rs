@@ -11,7 +11,7 @@
 
 use std::collections::BTreeSet;
 
-use mezzo_apps_certificates::Obstacle;
+use mezzo_apps_certificates::OrderObstacle;
 use mezzo_apps_core::Plan;
 use mezzo_apps_model::{Route, RouteProtocol, Timestamp};
 use mezzo_harms::{Harm, HarmKind};
@@ -30,7 +30,7 @@ pub(crate) enum Breakage {
     #[error(
         "https://{host} would stop working at {expiry}, because no route would name its secret, and {obstacle}"
     )]
-    NoRenewal { host: String, expiry: Timestamp, obstacle: Obstacle },
+    NoRenewal { host: String, expiry: Timestamp, obstacle: OrderObstacle },
     #[error(
         "https://{host} would stop working, because it uses the secret '{secret}' until ACME has issued a certificate, and the latest version lacks this host; add the host to the certificate"
     )]

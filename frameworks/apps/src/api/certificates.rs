@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use axum::response::IntoResponse;
 use http::StatusCode;
-use mezzo_apps_certificates::{Obstacle, SecretCopy, SecretId};
+use mezzo_apps_certificates::{OrderObstacle, SecretCopy, SecretId};
 use mezzo_apps_core::Plan;
 use mezzo_apps_model::{App, Invalid, Route, RouteProtocol};
 use mezzo_authorization::Action;
@@ -170,7 +170,7 @@ pub(super) fn accept(state: &mut State, call: &Call) {
 
 pub(super) fn check_storage(state: &State) -> Result<(), ApiError> {
     match state.certificates.suspension() {
-        Some(reason) => Err(Obstacle::Storage(reason.to_owned()).into()),
+        Some(reason) => Err(OrderObstacle::Storage(reason.to_owned()).into()),
         None => Ok(()),
     }
 }

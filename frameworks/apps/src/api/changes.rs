@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use mezzo_access::Caller;
-use mezzo_apps_core::{Change, Deployment, Error, Plan};
+use mezzo_apps_core::{Change, Error, Plan, RunningDeployment};
 use mezzo_apps_model::{App, Invalid, Parser, PathId, Stored};
 use mezzo_authorization::{Action, Object};
 use mezzo_telemetry::chain;
@@ -276,7 +276,7 @@ pub(super) fn start(
         // The deployments that end may include the apps of other tenants.
         let displaced = plan.apps.keys().filter(|id| plan.displaces(id));
         let cancelled =
-            displaced.filter_map(|id| state.core.deployment_of(id)).map(Deployment::plan);
+            displaced.filter_map(|id| state.core.deployment_of(id)).map(RunningDeployment::plan);
         let cancelled = BTreeMap::from_iter(cancelled.map(|plan| (plan.id, plan)));
         for id in cancelled.values().flat_map(|plan| plan.apps.keys()) {
             call.caller.check_manage(id)?;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use axum::response::{IntoResponse, Response};
 use http::StatusCode;
 use http::header::ALLOW;
-use mezzo_apps_certificates::{Harm, NothingToReissue, Obstacle, SecretId, SettingsError};
+use mezzo_apps_certificates::{Harm, NothingToReissue, OrderObstacle, SecretId, SettingsError};
 use mezzo_apps_core::{DomainError, Error, ImageError, ImageQuery, OperationError, SecretQuery};
 use mezzo_apps_model::project::ReleaseId;
 use mezzo_apps_model::{Detail, Invalid, PathId, TimestampError};
@@ -99,7 +99,7 @@ pub(crate) enum ApiError {
     #[error("no route of this role uses the secret; name the secret with --certificate")]
     UnusedCertificate,
     #[error(transparent)]
-    CertificateStorage(#[from] Obstacle),
+    CertificateStorage(#[from] OrderObstacle),
     /// Never reaches the client.
     #[error("the ACME account is not registered yet")]
     AccountNeeded(Box<Registration>),

@@ -3,7 +3,7 @@
 use axum::response::IntoResponse;
 use http::StatusCode;
 use mezzo_apps_core::Command;
-use mezzo_apps_model::api::{Adopt, Plan};
+use mezzo_apps_model::api::{Adopt, PlanSummary};
 
 use super::{Call, Permissions, Reply, changes, response};
 use crate::leader::State;
@@ -26,7 +26,7 @@ pub(super) fn adopt(state: &mut State, call: &mut Call) -> Reply {
         deployment_id = state.core.deployment_of(&id).map(|running| running.plan().id.to_string());
     }
 
-    Ok(response::json(&Plan { deployment_id, effects, ..Plan::default() }))
+    Ok(response::json(&PlanSummary { deployment_id, effects, ..PlanSummary::default() }))
 }
 
 pub(super) fn discard(state: &mut State, call: &mut Call) -> Reply {

@@ -8,14 +8,14 @@ use super::{Call, Permissions, Reply, response};
 use crate::leader::Handle;
 
 /// The parameters that select subjects. An entry must match only one of them.
-struct Selection {
+struct SubjectSelection {
     app: Option<PathId>,
     /// The project whose volumes `app` mounts; `None` for a group.
     volume_project: Option<PathId>,
     service: Option<String>,
 }
 
-impl Selection {
+impl SubjectSelection {
     fn includes(&self, entry: &Entry) -> bool {
         let name = &entry.subject.name;
         if entry.subject.kind == SubjectKind::Service && self.service.as_ref() == Some(name) {
@@ -46,7 +46,7 @@ pub(super) async fn list(leader: &Handle, call: Call) -> Reply {
         app.has_mounts().then(|| app.volume_project())
     });
     let volume_project = reading.await?;
-    let selection = Selection { app, volume_project, service: call.parameter("service") };
+    let selection = SubjectSelection { app, volume_project, service: call.parameter("service") };
 
     let reading = JournalQuery::parse(&call.uri)?.answer(
         leader,
@@ -72,7 +72,8 @@ mod tests {
         });
         let entry = serde_json::from_value(entry).unwrap();
         let is_shown = |app: &str, volume_project| {
-            Selection { app: app.parse().ok(), volume_project, service: None }.includes(&entry)
+            SubjectSelection { app: app.parse().ok(), volume_project, service: None }
+                .includes(&entry)
         };
 
         assert!(is_shown("/", None) && is_shown("/db", Some(PathId::root())));

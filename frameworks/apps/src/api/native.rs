@@ -165,7 +165,7 @@ pub(super) fn deploy(
     );
     releases.extend(plan.apps.iter().map(|(id, transition)| (id.clone(), transition.release())));
     releases.extend(plan.pruned().map(|id| (id.clone(), None)));
-    let mut result = api::Plan {
+    let mut result = api::PlanSummary {
         release: if plan.is_empty() { state.core.release_of_plan(&plan) } else { None },
         releases,
         replaced_settings: plan.replaced_settings(),
@@ -348,7 +348,7 @@ pub(super) fn replace(state: &mut State, call: &mut Call) -> Reply {
     if !dry_run {
         call.execute(state, command)?;
     }
-    Ok(response::json(&api::Plan { effects, harms, ..api::Plan::default() }))
+    Ok(response::json(&api::PlanSummary { effects, harms, ..api::PlanSummary::default() }))
 }
 
 pub(super) fn versions(state: &State, call: &Call) -> Reply {

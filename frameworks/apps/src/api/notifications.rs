@@ -11,7 +11,7 @@ use futures::future::join_all;
 use http::{HeaderMap, StatusCode};
 use mezzo_access::{Caller, Principal};
 use mezzo_apps_notifications::api::NewTarget;
-use mezzo_apps_notifications::{Rights, Settings, TargetError, TargetId};
+use mezzo_apps_notifications::{Rights, TargetError, TargetId, TargetSecrets};
 use mezzo_authorization::{AccessDenied, Action, Object};
 use mezzo_harms::{Harm, HarmKind};
 use mezzo_journal::Entry;
@@ -85,7 +85,7 @@ pub(super) async fn add(
     // Serde's message would quote a misplaced URL.
     let new: NewTarget =
         serde_json::from_value(call.take_body()?).map_err(|_| ApiError::TargetFields)?;
-    let mut settings = Settings::new(&id, new, call.caller.principal())?;
+    let mut settings = TargetSecrets::new(&id, new, call.caller.principal())?;
     if !may_view_all_of_owner(&call.caller, &id) {
         settings.restrict_to_author();
     }

@@ -13,7 +13,7 @@ use serde_json::Value;
 
 use super::{ApiError, Call, Permissions, Reply, apps, changes, response};
 use crate::leader::State;
-use crate::view::{Embeds, InstanceStatus, Notification, PodChange, PodStatus};
+use crate::view::{Embeds, Notification, PodChange, PodInstanceStatus, PodStatus};
 
 pub(super) fn list(state: &State, call: &Call) -> Reply {
     Ok(response::array(visible_pods(state, call)?.map(|pod| definition(call, pod))))
@@ -79,13 +79,15 @@ pub(super) fn remove(state: &mut State, call: &mut Call) -> Reply {
 pub(super) fn kill_one(state: &mut State, call: &mut Call) -> Reply {
     let killed = kill(state, call, &[call.item().to_owned()])?;
     let instance = killed.first().ok_or_else(|| ApiError::UnknownTask(call.item().to_owned()))?;
-    Ok(response::json(&InstanceStatus::new(instance, Values::Shown)))
+    Ok(response::json(&PodInstanceStatus::new(instance, Values::Shown)))
 }
 
 pub(super) fn kill_listed(state: &mut State, call: &mut Call) -> Reply {
     let ids: Vec<String> = serde_json::from_value(call.take_body()?)?;
     let killed = kill(state, call, &ids)?;
-    Ok(response::array(killed.iter().map(|instance| InstanceStatus::new(instance, Values::Shown))))
+    Ok(response::array(
+        killed.iter().map(|instance| PodInstanceStatus::new(instance, Values::Shown)),
+    ))
 }
 
 /// Returns the instances as they were before. Ignores ids that are not instances of the pod.

@@ -8,7 +8,7 @@ use axum::response::IntoResponse;
 use http::uri::Authority;
 use http::{HeaderMap, StatusCode};
 use mezzo_access::may_log_refusal;
-use mezzo_apps_certificates::Obstacle;
+use mezzo_apps_certificates::OrderObstacle;
 use mezzo_apps_core::Command;
 use mezzo_apps_model::routing::{
     Overview, PortRanges, PortRangesError, ProjectDomain, ProjectRouting, RESERVED_PORTS,
@@ -146,7 +146,8 @@ fn project_domain(state: &State, group: &PathId, role: &str) -> Option<ProjectDo
 
     // A passing obstacle must not give the project a route without TLS.
     let obstacle = state.certificates.obstacle(&name);
-    let has_certificates = !matches!(obstacle, Some(Obstacle::Off | Obstacle::OutsideDomains(_)));
+    let has_certificates =
+        !matches!(obstacle, Some(OrderObstacle::Off | OrderObstacle::OutsideDomains(_)));
     Some(ProjectDomain { name, has_certificates })
 }
 

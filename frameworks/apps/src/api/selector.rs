@@ -12,10 +12,10 @@ const CONDITIONS_MAX: usize = 64;
 /// every condition requires its label to exist. A backslash escapes characters other than letters,
 /// digits, `.`, `-` and `_`.
 #[derive(Debug)]
-pub struct LabelSelector(Vec<Condition>);
+pub struct LabelSelector(Vec<LabelCondition>);
 
 #[derive(Debug)]
-struct Condition {
+struct LabelCondition {
     key: String,
     values: BTreeSet<String>,
     is_negated: bool,
@@ -34,7 +34,7 @@ pub struct SelectorError {
 impl LabelSelector {
     /// Returns whether `labels` meet all conditions.
     pub fn matches(&self, labels: &Labels) -> bool {
-        self.0.iter().all(|Condition { key, values, is_negated }| {
+        self.0.iter().all(|LabelCondition { key, values, is_negated }| {
             labels.get(key).is_some_and(|value| values.contains(value) != *is_negated)
         })
     }
@@ -64,7 +64,7 @@ impl Cursor<'_> {
         self.0.strip_prefix(token).map(|rest| self.0 = rest.trim_start()).is_some()
     }
 
-    fn condition(&mut self) -> Option<Condition> {
+    fn condition(&mut self) -> Option<LabelCondition> {
         let key = self.word()?;
         let operator = ["==", "!=", "in", "notin"].into_iter().find(|operator| self.skip(operator));
         let values = match operator {
@@ -72,7 +72,7 @@ impl Cursor<'_> {
             Some("==" | "!=") => BTreeSet::from([self.word()?]),
             Some(_) => self.set()?,
         };
-        Some(Condition { key, values, is_negated: !matches!(operator, Some("==" | "in")) })
+        Some(LabelCondition { key, values, is_negated: !matches!(operator, Some("==" | "in")) })
     }
 
     fn set(&mut self) -> Option<BTreeSet<String>> {

@@ -15,7 +15,7 @@ use mezzo_router_protocol::BrokenPath;
 use mezzo_sdk::v1::master::response::GetAgents;
 use tokio::time::timeout;
 
-use super::{Checks, Pace, REQUEST_TIMEOUT, fetch};
+use super::{CheckGroup, Pace, REQUEST_TIMEOUT, fetch};
 use crate::leader::{Handle, State};
 use crate::routers::LISTED_MAX;
 use crate::server::Node;
@@ -27,7 +27,7 @@ pub(super) struct ClusterChecks {
     joined_routers: Option<Vec<String>>,
 }
 
-impl Checks for ClusterChecks {
+impl CheckGroup for ClusterChecks {
     async fn survey(&mut self, node: &Node, leader: &Handle, pace: &mut Pace) -> Option<Survey> {
         let master = &leader.master;
         let directory = fetch(leader.read(|state| Arc::clone(&state.directory))).await?;

@@ -10,7 +10,7 @@ use mezzo_health::{Facts, Survey};
 use mezzo_journal::Kind;
 use tokio::time::Instant;
 
-use super::{Checks, Pace, fetch};
+use super::{CheckGroup, Pace, fetch};
 use crate::leader::{Handle, State};
 use crate::server::Node;
 use crate::view::RouteView;
@@ -32,7 +32,7 @@ struct Suspect {
     is_explained: bool,
 }
 
-impl Checks for RouteChecks {
+impl CheckGroup for RouteChecks {
     async fn survey(&mut self, _: &Node, leader: &Handle, _: &mut Pace) -> Option<Survey> {
         let suspects = fetch(leader.read(suspects)).await?;
         let now = Instant::now();

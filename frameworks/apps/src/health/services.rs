@@ -6,14 +6,14 @@ use mezzo_health::{Facts, Survey};
 use mezzo_journal::Page;
 use tokio::time::timeout;
 
-use super::{Checks, Pace, REQUEST_TIMEOUT, fetch};
+use super::{CheckGroup, Pace, REQUEST_TIMEOUT, fetch};
 use crate::leader::Handle;
 use crate::server::Node;
 use crate::service_scheduler::{ServiceScheduler, ServiceSchedulerError};
 
 pub(super) struct ServiceChecks;
 
-impl Checks for ServiceChecks {
+impl CheckGroup for ServiceChecks {
     async fn survey(&mut self, node: &Node, leader: &Handle, _: &mut Pace) -> Option<Survey> {
         let master = &leader.master;
         let scheduler = match ServiceScheduler::find(&node.replica, master).await {

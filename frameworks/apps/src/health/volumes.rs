@@ -10,7 +10,7 @@ use mezzo_health::{Conditions, Facts, Owner, Survey};
 use mezzo_services_core::api::ServiceStatus;
 
 use super::disks::Disks;
-use super::{Checks, Pace, fetch};
+use super::{CheckGroup, Pace, fetch};
 use crate::leader::{Handle, State, quotas};
 use crate::server::Node;
 use crate::service_scheduler::ServiceScheduler;
@@ -20,7 +20,7 @@ const TIME_LIMIT: Duration = Duration::from_secs(120);
 
 pub(super) struct VolumeChecks;
 
-impl Checks for VolumeChecks {
+impl CheckGroup for VolumeChecks {
     async fn survey(&mut self, node: &Node, leader: &Handle, pace: &mut Pace) -> Option<Survey> {
         let master = &leader.master;
         let agents = fetch(master.agents()).await?;

@@ -15,7 +15,7 @@ use super::directory::{Directory, DirectoryError};
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Debug, thiserror::Error)]
-enum CallError {
+enum ExaminationError {
     #[error("no answer within {} s", ANSWER_TIMEOUT.as_secs())]
     Timeout(#[from] Elapsed),
     #[error(transparent)]
@@ -39,10 +39,10 @@ pub(super) async fn ask(
 
     let doubt = match timeout(ANSWER_TIMEOUT, call).await.unwrap_or_else(|late| Err(late.into())) {
         Ok(changes) => return Some(changes),
-        Err(CallError::Request(OperatorError::Refused { code: 501, .. })) => {
+        Err(ExaminationError::Request(OperatorError::Refused { code: 501, .. })) => {
             "it has an older version of Mezzo"
         }
-        Err(CallError::Request(OperatorError::Refused { code: 401 | 403, .. })) => {
+        Err(ExaminationError::Request(OperatorError::Refused { code: 401 | 403, .. })) => {
             "it does not admit the app scheduler"
         }
         Err(error) => {

@@ -19,7 +19,7 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 
 #[derive(Debug, thiserror::Error)]
-enum CallError {
+enum ImageCallError {
     #[error("the agent did not answer within {} s", .0.as_secs())]
     Timeout(Duration),
     #[error(transparent)]
@@ -36,15 +36,15 @@ enum CallError {
     Answer(#[from] BuiltImageError),
 }
 
-impl From<OperatorError> for CallError {
-    fn from(error: OperatorError) -> CallError {
+impl From<OperatorError> for ImageCallError {
+    fn from(error: OperatorError) -> ImageCallError {
         match error {
-            OperatorError::Refused { code: 501, .. } => CallError::Unsupported,
+            OperatorError::Refused { code: 501, .. } => ImageCallError::Unsupported,
             // The core names the agent and the step. Only the SDK's text explains a 401.
             OperatorError::Refused { code, message, .. } if code != 401 => {
-                CallError::Refused(message)
+                ImageCallError::Refused(message)
             }
-            error => CallError::Request(error),
+            error => ImageCallError::Request(error),
         }
     }
 }
@@ -82,7 +82,7 @@ async fn ask(
     agent: &Agent,
     work: &ImageWork,
     needed_images: Vec<String>,
-) -> Result<ImageAnswer, CallError> {
+) -> Result<ImageAnswer, ImageCallError> {
     match work {
         ImageWork::Keep { request, bytes_max } => {
             let image = in_time(TRANSFER_TIMEOUT, keep(agent, request, *bytes_max)).await?;
@@ -112,7 +112,11 @@ async fn ask(
     }
 }
 
-async fn keep(agent: &Agent, image: &KeepImage, max_bytes: u64) -> Result<StoredImage, CallError> {
+async fn keep(
+    agent: &Agent,
+    image: &KeepImage,
+    max_bytes: u64,
+) -> Result<StoredImage, ImageCallError> {
     let request = KeepImageRequest {
         role: image.role.clone(),
         name: image.name.clone(),
@@ -123,7 +127,9 @@ async fn keep(agent: &Agent, image: &KeepImage, max_bytes: u64) -> Result<Stored
     };
 
     match agent.keep_image(request).await {
-        Err(OperatorError::Refused { code: 409, message, .. }) => Err(CallError::TooLarge(message)),
+        Err(OperatorError::Refused { code: 409, message, .. }) => {
+            Err(ImageCallError::TooLarge(message))
+        }
         answer => Ok(stored(answer?)?),
     }
 }
@@ -136,11 +142,11 @@ fn stored(image: KeptImage) -> Result<StoredImage, BuiltImageError> {
     })
 }
 
-async fn in_time<T, E: Into<CallError>>(
+async fn in_time<T, E: Into<ImageCallError>>(
     limit: Duration,
     step: impl Future<Output = Result<T, E>>,
-) -> Result<T, CallError> {
-    let result = timeout(limit, step).await.map_err(|_| CallError::Timeout(limit))?;
+) -> Result<T, ImageCallError> {
+    let result = timeout(limit, step).await.map_err(|_| ImageCallError::Timeout(limit))?;
     result.map_err(Into::into)
 }
 

@@ -6,12 +6,12 @@ use mezzo_apps_core::ImageError;
 use mezzo_apps_model::built::{BuildTaskId, KeptImage};
 use tokio::sync::watch;
 
-type Outcome = Result<KeptImage, ImageError>;
+type KeepOutcome = Result<KeptImage, ImageError>;
 
 /// Has one entry for each image that the core is keeping, however often clients ask.
 #[derive(Default)]
 pub(crate) struct KeepWaiters {
-    senders: BTreeMap<BuildTaskId, watch::Sender<Option<Outcome>>>,
+    senders: BTreeMap<BuildTaskId, watch::Sender<Option<KeepOutcome>>>,
 }
 
 impl KeepWaiters {
@@ -19,7 +19,7 @@ impl KeepWaiters {
     pub(crate) fn wait(
         &mut self,
         task: BuildTaskId,
-    ) -> impl Future<Output = Option<Outcome>> + use<> {
+    ) -> impl Future<Output = Option<KeepOutcome>> + use<> {
         let sender = self.senders.entry(task).or_insert_with(|| watch::Sender::new(None));
         let mut receiver = sender.subscribe();
         async move {
@@ -28,7 +28,7 @@ impl KeepWaiters {
         }
     }
 
-    pub(super) fn finish(&mut self, task: &BuildTaskId, outcome: Outcome) {
+    pub(super) fn finish(&mut self, task: &BuildTaskId, outcome: KeepOutcome) {
         if let Some(sender) = self.senders.remove(task) {
             sender.send_replace(Some(outcome));
         }

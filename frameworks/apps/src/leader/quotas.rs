@@ -31,11 +31,11 @@ struct Answer {
 #[derive(Deserialize)]
 struct Role {
     name: String,
-    quota: Quota,
+    quota: RoleQuota,
 }
 
 #[derive(Deserialize)]
-struct Quota {
+struct RoleQuota {
     guarantee: BTreeMap<String, f64>,
     limit: BTreeMap<String, f64>,
     consumed: BTreeMap<String, f64>,
@@ -51,7 +51,7 @@ pub(crate) async fn read(master: &Master) -> Result<Quotas, QuotaError> {
 
     let mut roles = BTreeMap::new();
     for Role { name, quota } in answer.roles {
-        let Quota { guarantee: guarantees, limit: limits, consumed, preemptible } = quota;
+        let RoleQuota { guarantee: guarantees, limit: limits, consumed, preemptible } = quota;
         let usage = QuotaUsage { limits, guarantees, consumed, is_preemptible: preemptible };
         roles.insert(name, usage);
     }

@@ -20,7 +20,7 @@ const ROUND_TIMEOUT: Duration = Duration::from_secs(2);
 const RETRY_INTERVAL: Duration = Duration::from_secs(15);
 
 #[derive(Debug, thiserror::Error)]
-enum CopyError {
+enum StorageCopyError {
     #[error("the master did not answer within {} s", ROUND_TIMEOUT.as_secs())]
     Timeout,
     #[error(transparent)]
@@ -30,13 +30,13 @@ enum CopyError {
 }
 
 /// The copy of each role that may have a copy. `None` stands for an unknown value.
-type Copies = BTreeMap<String, Option<RoleStorage>>;
+type CopiesByRole = BTreeMap<String, Option<RoleStorage>>;
 
 /// One term's knowledge of the copies.
 #[derive(Default)]
 pub(super) struct StorageCopies {
     /// `None` until the copies of earlier leaders are listed.
-    stored: Option<Copies>,
+    stored: Option<CopiesByRole>,
     retry_at: Option<Instant>,
 }
 
@@ -52,7 +52,7 @@ impl StorageCopies {
         }
 
         let outcome = timeout(ROUND_TIMEOUT, self.copy_changed(core, master)).await;
-        let Err(error) = outcome.unwrap_or(Err(CopyError::Timeout)) else {
+        let Err(error) = outcome.unwrap_or(Err(StorageCopyError::Timeout)) else {
             self.retry_at = None;
             return;
         };
@@ -63,7 +63,11 @@ impl StorageCopies {
 
     /// Continues after a cancellation where it left off. The refusal of one role delays no other
     /// role.
-    async fn copy_changed(&mut self, core: &Scheduler, master: &Master) -> Result<(), CopyError> {
+    async fn copy_changed(
+        &mut self,
+        core: &Scheduler,
+        master: &Master,
+    ) -> Result<(), StorageCopyError> {
         let stored = match &mut self.stored {
             Some(stored) => stored,
             None => self.stored.insert(list(master).await?),
@@ -84,7 +88,7 @@ impl StorageCopies {
     }
 }
 
-async fn list(master: &Master) -> Result<Copies, OperatorError> {
+async fn list(master: &Master) -> Result<CopiesByRole, OperatorError> {
     let secrets = master.list_secrets(None).await?.into_iter();
     let copies = secrets.filter(|secret| secret.name == BACKUP_STORAGE_SECRET);
     Ok(copies.map(|copy| (copy.role, None)).collect())
@@ -93,8 +97,8 @@ async fn list(master: &Master) -> Result<Copies, OperatorError> {
 async fn copy(
     master: &Master,
     storage: &RoleStorage,
-    stored: &mut Copies,
-) -> Result<(), CopyError> {
+    stored: &mut CopiesByRole,
+) -> Result<(), StorageCopyError> {
     // A failed or cancelled call may have taken effect.
     stored.insert(storage.role.clone(), None);
     master.set_secret(&storage.role, BACKUP_STORAGE_SECRET, serde_json::to_vec(storage)?).await?;
@@ -102,7 +106,11 @@ async fn copy(
     Ok(())
 }
 
-async fn remove(master: &Master, role: String, stored: &mut Copies) -> Result<(), CopyError> {
+async fn remove(
+    master: &Master,
+    role: String,
+    stored: &mut CopiesByRole,
+) -> Result<(), StorageCopyError> {
     stored.insert(role.clone(), None);
     match master.remove_secret(&role, BACKUP_STORAGE_SECRET).await {
         Ok(_) | Err(OperatorError::Refused { code: 404, .. }) => stored.remove(&role),

@@ -37,7 +37,7 @@ enum UsageError {
 
 /// The agents of the last reading.
 #[derive(Default)]
-struct Agents {
+struct UsageAgents {
     connections: BTreeMap<AgentId, Agent>,
     /// The agents whose failure has been logged.
     failed: BTreeSet<AgentId>,
@@ -46,13 +46,13 @@ struct Agents {
 /// Runs at most one reading at a time.
 pub(super) struct UsageReader {
     directory: Arc<Directory>,
-    agents: Agents,
-    running: Option<oneshot::Receiver<(Agents, Usage)>>,
+    agents: UsageAgents,
+    running: Option<oneshot::Receiver<(UsageAgents, Usage)>>,
 }
 
 impl UsageReader {
     pub(super) fn new(directory: Arc<Directory>) -> UsageReader {
-        UsageReader { directory, agents: Agents::default(), running: None }
+        UsageReader { directory, agents: UsageAgents::default(), running: None }
     }
 
     /// Begins a reading, whose end starts a round.
@@ -88,7 +88,7 @@ impl UsageReader {
     }
 }
 
-impl Agents {
+impl UsageAgents {
     async fn read(
         &mut self,
         directory: &Directory,

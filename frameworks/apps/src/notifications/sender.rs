@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mezzo_apps_notifications::{
-    AllowedNetworks, Notifier, RECORD_PREFIX, Records, Request, Round, Ticket,
+    AllowedNetworks, Notifier, RECORD_PREFIX, Round, TargetRecords, Ticket, WebhookRequest,
 };
 use mezzo_scheduler_shell::Term;
 use mezzo_sdk::state::{Batch, Entry, Lease, StateError};
@@ -23,14 +23,14 @@ const READ_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum time for which a heartbeat waits for a leading master. It covers an election.
 const MASTER_TIMEOUT: Duration = Duration::from_secs(10);
 
-type Outcome = (Ticket, Result<(), WebhookError>);
+type SendOutcome = (Ticket, Result<(), WebhookError>);
 
 pub(crate) struct Sender {
     /// Dropping the set ends the requests together with the term.
     requests: JoinSet<()>,
     /// Holds at most one outcome for each request.
-    outcomes: mpsc::UnboundedReceiver<Outcome>,
-    reporter: mpsc::UnboundedSender<Outcome>,
+    outcomes: mpsc::UnboundedReceiver<SendOutcome>,
+    reporter: mpsc::UnboundedSender<SendOutcome>,
     /// Set while records may be unreadable or unstored.
     retry_at_ns: Option<u64>,
 }
@@ -108,7 +108,7 @@ impl Sender {
         Ok(())
     }
 
-    fn start(&mut self, request: Request, notifier: &Notifier, term: &Term) {
+    fn start(&mut self, request: WebhookRequest, notifier: &Notifier, term: &Term) {
         let networks = notifier.networks().clone();
         let lease = term.lease.clone();
         let reporter = self.reporter.clone();
@@ -123,7 +123,7 @@ impl Sender {
 }
 
 async fn attempt(
-    request: &Request,
+    request: &WebhookRequest,
     networks: &AllowedNetworks,
     lease: &Lease,
 ) -> Result<(), WebhookError> {
@@ -136,7 +136,7 @@ async fn attempt(
     send(request, networks).await
 }
 
-async fn store(records: &mut Records, term: &mut Term) -> Result<(), StateError> {
+async fn store(records: &mut TargetRecords, term: &mut Term) -> Result<(), StateError> {
     if !records.plain.is_empty() {
         term.persist(Vec::from_iter(records.plain.clone())).await?;
         records.plain.clear();

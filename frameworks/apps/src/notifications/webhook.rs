@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use http::StatusCode;
 use http::header::CONTENT_TYPE;
-use mezzo_apps_notifications::{AllowedNetworks, Request, TemplateError};
+use mezzo_apps_notifications::{AllowedNetworks, TemplateError, WebhookRequest};
 use mezzo_permits::NestedPermits;
 use reqwest::redirect::Policy;
 use reqwest::{Client, Url};
@@ -134,7 +134,7 @@ impl Webhook {
 
 /// Makes one attempt. It checks the addresses again, because the owner of a name can change them.
 pub(crate) async fn send(
-    request: &Request,
+    request: &WebhookRequest,
     networks: &AllowedNetworks,
 ) -> Result<(), WebhookError> {
     let body = request.body()?;

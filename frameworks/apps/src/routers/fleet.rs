@@ -56,7 +56,7 @@ type Expiries = BTreeMap<String, Timestamp>;
 
 /// Certificates that the routers have yet to confirm. Later certificates do not move the
 /// checkpoint, or the steady changes of one tenant would prevent every confirmation.
-struct Delivery {
+struct CertificateDelivery {
     checkpoint: Checkpoint,
     /// The certificates that were sent before the checkpoint, and have not changed since.
     covered: Expiries,
@@ -64,9 +64,9 @@ struct Delivery {
     latest: Expiries,
 }
 
-impl Delivery {
-    fn new(checkpoint: Checkpoint, latest: Expiries) -> Delivery {
-        Delivery { checkpoint, covered: latest.clone(), latest }
+impl CertificateDelivery {
+    fn new(checkpoint: Checkpoint, latest: Expiries) -> CertificateDelivery {
+        CertificateDelivery { checkpoint, covered: latest.clone(), latest }
     }
 }
 
@@ -74,7 +74,7 @@ impl Delivery {
 #[derive(Default)]
 pub(crate) struct Fleet {
     checkpoint: Checkpoint,
-    delivery: Option<Delivery>,
+    delivery: Option<CertificateDelivery>,
     /// The time by which the routers of the previous leader should have reported.
     gathered_at: Option<Instant>,
     /// The processes by principal, so that a router cannot displace the reports of another router.
@@ -113,7 +113,7 @@ impl Fleet {
             delivery.latest = latest;
         } else {
             let next = Checkpoint { number: self.checkpoint.number + 1, ..self.checkpoint };
-            self.delivery = Some(Delivery::new(next, latest));
+            self.delivery = Some(CertificateDelivery::new(next, latest));
         }
     }
 
@@ -131,11 +131,11 @@ impl Fleet {
 
     /// Returns the awaited certificates, and begins to await the certificates that were sent later.
     pub(crate) fn finish_delivery(&mut self) -> Expiries {
-        let Some(Delivery { covered, latest, .. }) = self.delivery.take() else {
+        let Some(CertificateDelivery { covered, latest, .. }) = self.delivery.take() else {
             return Expiries::new();
         };
         if covered != latest {
-            self.delivery = Some(Delivery::new(self.checkpoint, latest));
+            self.delivery = Some(CertificateDelivery::new(self.checkpoint, latest));
         }
         covered
     }

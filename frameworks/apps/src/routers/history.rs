@@ -13,7 +13,7 @@ const INTERVALS_MAX: u64 = 90;
 /// The intervals that had traffic, with their numbers, oldest first. All routes count `elapsed`
 /// from the same time.
 #[derive(Default)]
-pub(super) struct History(VecDeque<(u64, Interval)>);
+pub(super) struct RouteHistory(VecDeque<(u64, Interval)>);
 
 #[derive(Clone, Copy, Default)]
 struct Interval {
@@ -21,7 +21,7 @@ struct Interval {
     latencies: LatencyCounts,
 }
 
-impl History {
+impl RouteHistory {
     pub(super) fn record(&mut self, elapsed: Duration, change: &RouteTraffic) {
         let current = elapsed.as_secs() / INTERVAL_SECS;
         let mut added = Interval { traffic: change.traffic, latencies: change.latencies };
@@ -50,7 +50,7 @@ impl History {
     /// Adds up the complete intervals of several routes.
     pub(super) fn sum<'a>(
         elapsed: Duration,
-        routes: impl IntoIterator<Item = &'a History>,
+        routes: impl IntoIterator<Item = &'a RouteHistory>,
     ) -> TrafficHistory {
         let current = elapsed.as_secs() / INTERVAL_SECS;
         let first = current.saturating_sub(INTERVALS_MAX);
@@ -129,7 +129,7 @@ mod tests {
 
     #[test]
     fn sums_routes_and_omits_the_open_interval() {
-        let mut routes = [History::default(), History::default()];
+        let mut routes = [RouteHistory::default(), RouteHistory::default()];
         routes[0].record(after(0), &responses(90, 1));
         routes[1].record(after(0), &responses(10, 91));
         let without_responses =
@@ -138,14 +138,14 @@ mod tests {
         routes[1].record(after(2), &responses(1, 1));
         let busy =
             TrafficSample { requests: 105, errors: 0, mean_ms: Some(10.0), p95_ms: Some(75.0) };
-        assert_eq!(History::sum(after(2), &routes).samples, [busy, TrafficSample::default()]);
+        assert_eq!(RouteHistory::sum(after(2), &routes).samples, [busy, TrafficSample::default()]);
     }
 
     #[test]
     fn old_traffic_expires_with_and_without_new_reports() {
-        let mut route = History::default();
+        let mut route = RouteHistory::default();
         route.record(after(0), &responses(1, 100_000));
-        let oldest = |intervals| History::sum(after(intervals), [&route]).samples[0].p95_ms;
+        let oldest = |intervals| RouteHistory::sum(after(intervals), [&route]).samples[0].p95_ms;
         assert_eq!([INTERVALS_MAX, INTERVALS_MAX + 1].map(oldest), [Some(60_000.0), None]);
         route.record(after(INTERVALS_MAX + 1), &responses(1, 1));
         assert_eq!(route.0.len(), 1);

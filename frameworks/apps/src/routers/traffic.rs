@@ -8,7 +8,7 @@ use mezzo_apps_model::{PathId, RouteKey};
 use mezzo_router_protocol::{Counts, LATENCY_BOUNDS_MS, RouteTraffic, Traffic};
 use tokio::time::Instant;
 
-use super::history::History;
+use super::history::RouteHistory;
 
 /// Counters exist only while an app has their route. That bounds the memory, and hides them from
 /// the next owner.
@@ -27,7 +27,7 @@ struct Counter {
     /// The time of the last report with traffic on the route.
     active_at: Option<Instant>,
     totals: Totals,
-    history: History,
+    history: RouteHistory,
 }
 
 /// The traffic of a route under this leader.
@@ -99,12 +99,12 @@ impl Counters {
     pub(crate) fn history(&self, now: Instant, app: &PathId) -> TrafficHistory {
         let keys = BTreeSet::from_iter(self.routes_of(app));
         let routes = keys.into_iter().filter_map(|key| Some(&self.by_route.get(key)?.history));
-        History::sum(now - self.started_at.unwrap_or(now), routes)
+        RouteHistory::sum(now - self.started_at.unwrap_or(now), routes)
     }
 
     pub(crate) fn route_history(&self, now: Instant, key: &RouteKey) -> TrafficHistory {
         let history = self.by_route.get(key).map(|counter| &counter.history);
-        History::sum(now - self.started_at.unwrap_or(now), history)
+        RouteHistory::sum(now - self.started_at.unwrap_or(now), history)
     }
 
     /// Returns the last seconds of traffic on an app's HTTP routes.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use mezzo_apps_certificates::{Certificates, Job, Outcome, RECORD_PREFIX};
+use mezzo_apps_certificates::{CertificateJob, Certificates, JobOutcome, RECORD_PREFIX};
 use mezzo_apps_model::Timestamp;
 use mezzo_router_protocol::CertificateUpdate;
 use mezzo_scheduler_shell::Term;
@@ -26,8 +26,8 @@ pub(crate) struct Driver {
     /// Dropping the set ends the jobs together with the term.
     jobs: JoinSet<()>,
     /// Holds at most one outcome for each job.
-    outcomes: mpsc::UnboundedReceiver<Outcome>,
-    sender: mpsc::UnboundedSender<Outcome>,
+    outcomes: mpsc::UnboundedReceiver<JobOutcome>,
+    sender: mpsc::UnboundedSender<JobOutcome>,
     /// Set while the core is suspended for a reason that can end within this term.
     next_check: Option<Instant>,
 }
@@ -93,7 +93,7 @@ impl Driver {
         Ok(updates)
     }
 
-    fn start(&mut self, job: Job, term: &Term) {
+    fn start(&mut self, job: CertificateJob, term: &Term) {
         let master = term.master.clone();
         let sender = self.sender.clone();
         let wakeup = Arc::clone(&term.wakeup);
@@ -151,14 +151,18 @@ async fn store(core: &mut Certificates, now: Timestamp, term: &mut Term) -> Resu
     }
 }
 
-async fn run(job: Job, master: &Master) -> Outcome {
+async fn run(job: CertificateJob, master: &Master) -> JobOutcome {
     match job {
-        Job::Open { host, account } => order::open(host, &account).await,
-        Job::Finish { host, account, order } => order::finish(host, &account, &order).await,
-        Job::Revoke { host, account, pem } => revocation::revoke(host, account.as_ref(), pem).await,
-        Job::Load(id) => match load_secret(master, &id).await {
-            Ok(copy) => Outcome::Loaded { id, copy },
-            Err(error) => Outcome::LoadFailed { id, message: chain(&error).to_string() },
+        CertificateJob::Open { host, account } => order::open(host, &account).await,
+        CertificateJob::Finish { host, account, order } => {
+            order::finish(host, &account, &order).await
+        }
+        CertificateJob::Revoke { host, account, pem } => {
+            revocation::revoke(host, account.as_ref(), pem).await
+        }
+        CertificateJob::Load(id) => match load_secret(master, &id).await {
+            Ok(copy) => JobOutcome::Loaded { id, copy },
+            Err(error) => JobOutcome::LoadFailed { id, message: chain(&error).to_string() },
         },
     }
 }

@@ -6,7 +6,7 @@ use instant_acme::{
     AuthorizationStatus, ChallengeStatus, ChallengeType, Identifier, NewOrder, OrderStatus,
     RetryPolicy,
 };
-use mezzo_apps_certificates::{Account, Certificate, Order, Outcome};
+use mezzo_apps_certificates::{Account, Certificate, JobOutcome, Order};
 use mezzo_router_protocol::Challenge;
 use mezzo_telemetry::chain;
 use rcgen::{CertificateParams, DistinguishedName, KeyPair};
@@ -21,19 +21,19 @@ const JOB_TIMEOUT: Duration = Duration::from_secs(120);
 const POLLING: RetryPolicy = RetryPolicy::new().backoff(1.5).timeout(JOB_TIMEOUT);
 
 /// Creates an order.
-pub(super) async fn open(host: String, account: &Account) -> Outcome {
+pub(super) async fn open(host: String, account: &Account) -> JobOutcome {
     match in_time(create(&host, account)).await {
-        Ok(order) => Outcome::Opened { host, order },
+        Ok(order) => JobOutcome::Opened { host, order },
         Err(error) => failure(host, &error),
     }
 }
 
 /// Takes an order to its certificate. A former leader may have done any of the steps.
-pub(super) async fn finish(host: String, account: &Account, order: &Order) -> Outcome {
+pub(super) async fn finish(host: String, account: &Account, order: &Order) -> JobOutcome {
     match in_time(resume(&host, account, order)).await {
         Ok(certificate) => {
             tracing::info!(host, expires = %certificate.not_after, "received a certificate");
-            Outcome::Issued { host, certificate }
+            JobOutcome::Issued { host, certificate }
         }
         Err(error) => failure(host, &error),
     }
@@ -45,10 +45,10 @@ pub(super) async fn in_time<T>(
     timeout(JOB_TIMEOUT, job).await.unwrap_or(Err(AcmeError::Timeout(JOB_TIMEOUT)))
 }
 
-fn failure(host: String, error: &AcmeError) -> Outcome {
+fn failure(host: String, error: &AcmeError) -> JobOutcome {
     let message = chain(error).to_string();
     tracing::warn!(host, error = message, "could not get a certificate");
-    Outcome::OrderFailed { host, kind: error.kind(), message }
+    JobOutcome::OrderFailed { host, kind: error.kind(), message }
 }
 
 async fn create(host: &str, account: &Account) -> Result<Order, AcmeError> {

@@ -1,7 +1,7 @@
 //! The revocation of a certificate whose key may have leaked.
 
 use instant_acme::{Error, RevocationReason, RevocationRequest};
-use mezzo_apps_certificates::{Account, Outcome};
+use mezzo_apps_certificates::{Account, JobOutcome};
 use mezzo_router_protocol::Pem;
 use mezzo_telemetry::chain;
 use tokio_rustls::rustls::pki_types::CertificateDer;
@@ -12,16 +12,16 @@ use super::error::{AcmeError, type_of};
 use super::order::in_time;
 
 /// Revokes the first certificate in `pem`. A former leader may have done that already.
-pub(super) async fn revoke(host: String, account: Option<&Account>, pem: Pem) -> Outcome {
+pub(super) async fn revoke(host: String, account: Option<&Account>, pem: Pem) -> JobOutcome {
     match in_time(request(account, &pem)).await {
         Ok(()) => {
             tracing::info!(host, "revoked a certificate");
-            Outcome::Revoked { host, pem }
+            JobOutcome::Revoked { host, pem }
         }
         Err(error) => {
             let message = chain(&error).to_string();
             tracing::warn!(host, error = message, "could not revoke a certificate");
-            Outcome::RevocationFailed { host, pem, message }
+            JobOutcome::RevocationFailed { host, pem, message }
         }
     }
 }

@@ -70,7 +70,7 @@ pub(crate) struct AppView<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     tasks: Option<Vec<TaskView<'a>>>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    last_task_failure: Option<TaskFailure<'a>>,
+    last_task_failure: Option<LastTaskFailure<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     tasks_stats: Option<StatisticsByVersion>,
 }
@@ -98,7 +98,7 @@ impl<'a> AppView<'a> {
         }
         if embeds.last_failure {
             view.last_task_failure =
-                core.last_failure(id).map(|last| TaskFailure::new(id, last, values));
+                core.last_failure(id).map(|last| LastTaskFailure::new(id, last, values));
         }
         if embeds.statistics {
             view.tasks_stats = Some(StatisticsByVersion::new(app, &instances, state.now().into()));
@@ -137,7 +137,7 @@ impl From<TaskCounts> for AppCounts {
 /// The last task of an app that failed.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct TaskFailure<'a> {
+struct LastTaskFailure<'a> {
     app_id: &'a PathId,
     host: &'a str,
     message: String,
@@ -148,7 +148,7 @@ struct TaskFailure<'a> {
     slave_id: &'a str,
 }
 
-impl<'a> TaskFailure<'a> {
+impl<'a> LastTaskFailure<'a> {
     fn new(app_id: &'a PathId, failure: &'a Failure, values: Values) -> Self {
         Self {
             app_id,

@@ -1,6 +1,6 @@
 //! Deployments and their plans.
 
-use mezzo_apps_core::{Action, Deployment, DeploymentId, Plan, Scheduler};
+use mezzo_apps_core::{Action, DeploymentId, Plan, RunningDeployment, Scheduler};
 use mezzo_apps_model::{
     CurrentAction, DeploymentAction, DeploymentPlan, DeploymentStep, PathId, ReadinessResult,
     Timestamp,
@@ -48,7 +48,7 @@ impl PlanView {
 }
 
 /// Returns an entry of `/v2/deployments`.
-pub(crate) fn deployment(core: &Scheduler, deployment: &Deployment) -> DeploymentPlan {
+pub(crate) fn deployment(core: &Scheduler, deployment: &RunningDeployment) -> DeploymentPlan {
     let plan = deployment.plan();
     let current = plan.steps.get(deployment.step()).into_iter().flatten();
     let current = current.map(|current| CurrentAction {

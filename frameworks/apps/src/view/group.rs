@@ -67,19 +67,19 @@ impl<'a> GroupTree<'a> {
     }
 
     pub(crate) fn group(&'a self, id: &'a PathId) -> impl Serialize {
-        Group { tree: self, id }
+        GroupNode { tree: self, id }
     }
 }
 
 /// A node of the tree. Its members are built only while they are written.
-struct Group<'a> {
+struct GroupNode<'a> {
     tree: &'a GroupTree<'a>,
     id: &'a PathId,
 }
 
-impl Serialize for Group<'_> {
+impl Serialize for GroupNode<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let Group { tree, id } = *self;
+        let GroupNode { tree, id } = *self;
         let GroupTree { state, caller, embeds, .. } = *tree;
 
         let members = || tree.apps.get(id).into_iter().flatten();
@@ -92,7 +92,7 @@ impl Serialize for Group<'_> {
             id,
             apps: Lazy::new(apps.map(|app| AppView::new(state, caller, app, embeds))),
             pods: Lazy::new(pods.map(|pod| PodStatus::new(state, caller, pod, embeds))),
-            groups: Lazy::new(groups.map(|id| Group { tree, id })),
+            groups: Lazy::new(groups.map(|id| GroupNode { tree, id })),
             dependencies: stored.iter().flat_map(|group| &group.settings.dependencies).collect(),
             version: tree.version.or(stored.map(|group| group.version())),
             enforce_role: stored.is_some_and(|group| group.settings.enforce_role),
@@ -101,7 +101,7 @@ impl Serialize for Group<'_> {
     }
 }
 
-/// The JSON of a [`Group`]. The type parameters are [`Lazy`] lists.
+/// The JSON of a [`GroupNode`]. The type parameters are [`Lazy`] lists.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct GroupView<'a, Apps, Pods, Groups> {

@@ -27,8 +27,8 @@ use crate::leader::State;
 pub(crate) struct PodStatus<'a> {
     id: &'a PathId,
     spec: Value,
-    status: Phase,
-    instances: Vec<InstanceStatus<'a>>,
+    status: PodPhase,
+    instances: Vec<PodInstanceStatus<'a>>,
     termination_history: Vec<TerminatedInstance<'a>>,
     #[serde(flatten)]
     times: StatusTimes,
@@ -48,10 +48,10 @@ impl<'a> PodStatus<'a> {
         Self {
             id: &pod.id,
             spec: values.of(pod).to_pod_json(embeds.mezzo),
-            status: if ready >= wanted as usize { Phase::Stable } else { Phase::Degraded },
+            status: if ready >= wanted as usize { PodPhase::Stable } else { PodPhase::Degraded },
             instances: instances
                 .into_iter()
-                .map(|instance| InstanceStatus::new(instance, values))
+                .map(|instance| PodInstanceStatus::new(instance, values))
                 .collect(),
             termination_history: Vec::from_iter(last_failure),
             times: StatusTimes::new(since),
@@ -62,9 +62,9 @@ impl<'a> PodStatus<'a> {
 /// The status of one instance of a pod.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct InstanceStatus<'a> {
+pub(crate) struct PodInstanceStatus<'a> {
     id: &'a InstanceId,
-    status: Phase,
+    status: PodPhase,
     conditions: EmptyList,
     agent_hostname: &'a str,
     agent_id: &'a str,
@@ -73,7 +73,7 @@ pub(crate) struct InstanceStatus<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     agent_zone: Option<&'a str>,
     resources: PodResources,
-    networks: [NetworkStatus<'a>; 1],
+    networks: [PodNetwork<'a>; 1],
     containers: Vec<ContainerStatus<'a>>,
     spec_reference: String,
     local_volumes: Vec<LocalVolume<'a>>,
@@ -82,7 +82,7 @@ pub(crate) struct InstanceStatus<'a> {
     times: StatusTimes,
 }
 
-impl<'a> InstanceStatus<'a> {
+impl<'a> PodInstanceStatus<'a> {
     pub(crate) fn new(instance: &'a Instance, values: Values) -> Self {
         let Instance { id, app, agent, task, .. } = instance;
         let network_name = app.networks.first().and_then(|network| network.name.as_deref());
@@ -93,14 +93,14 @@ impl<'a> InstanceStatus<'a> {
 
         Self {
             id,
-            status: Phase::of(instance),
+            status: PodPhase::of(instance),
             conditions: [],
             agent_hostname: &agent.hostname,
             agent_id: agent.id.as_str(),
             agent_region: agent.region.as_deref(),
             agent_zone: agent.zone.as_deref(),
             resources: app.instance_resources(),
-            networks: [NetworkStatus { name: network_name, addresses: &task.addresses }],
+            networks: [PodNetwork { name: network_name, addresses: &task.addresses }],
             containers: containers.collect(),
             spec_reference: format!("/v2/pods{}::versions/{}", app.id, app.version),
             local_volumes: LocalVolume::list(instance),
@@ -113,14 +113,14 @@ impl<'a> InstanceStatus<'a> {
 /// The overall state of a pod or an instance.
 #[derive(Serialize)]
 #[serde(rename_all = "UPPERCASE")]
-enum Phase {
+enum PodPhase {
     Staging,
     Stable,
     Degraded,
     Terminal,
 }
 
-impl Phase {
+impl PodPhase {
     fn of(instance: &Instance) -> Self {
         match instance.task.state {
             _ if instance.is_ready() => Self::Stable,
@@ -134,7 +134,7 @@ impl Phase {
 
 /// All addresses of an instance, under the name of its first network.
 #[derive(Serialize)]
-struct NetworkStatus<'a> {
+struct PodNetwork<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     name: Option<&'a str>,
     addresses: &'a [IpAddr],
@@ -146,7 +146,7 @@ struct NetworkStatus<'a> {
 struct ContainerStatus<'a> {
     name: &'a str,
     status: &'static str,
-    conditions: Vec<Condition>,
+    conditions: Vec<ContainerCondition>,
     container_id: String,
     endpoints: Vec<EndpointStatus<'a>>,
     resources: &'a PodResources,
@@ -168,7 +168,7 @@ impl<'a> ContainerStatus<'a> {
         Self {
             name,
             status: task.state.as_str_name(),
-            conditions: Vec::from_iter(Condition::healthy(&task.health)),
+            conditions: Vec::from_iter(ContainerCondition::healthy(&task.health)),
             container_id: instance.container_id(container).to_string(),
             endpoints: EndpointStatus::list(instance, definition, &task.health),
             resources: &definition.resources,
@@ -181,14 +181,14 @@ impl<'a> ContainerStatus<'a> {
 /// A named property of a container.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Condition {
+struct ContainerCondition {
     name: &'static str,
     value: String,
     last_changed: Option<Timestamp>,
     last_updated: Option<Timestamp>,
 }
 
-impl Condition {
+impl ContainerCondition {
     /// Returns `None` while the health is unknown.
     fn healthy(health: &Health) -> Option<Self> {
         let value = health.healthy?.to_string();

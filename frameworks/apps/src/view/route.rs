@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
-use mezzo_apps_certificates::Obstacle;
+use mezzo_apps_certificates::OrderObstacle;
 use mezzo_apps_core::Scheduler;
 use mezzo_apps_model::api::AppRoute;
 use mezzo_apps_model::certificates::{CertificateState, CertificateStatus};
@@ -197,7 +197,7 @@ impl RouteView<'_> {
                 if let Some(reason) = self.state.certificates.suspension()
                     && status.problems.is_empty()
                 {
-                    status.problems.push(Obstacle::Storage(reason.to_owned()).to_string());
+                    status.problems.push(OrderObstacle::Storage(reason.to_owned()).to_string());
                 }
                 status.problems.push(SWITCHING.to_owned());
             }

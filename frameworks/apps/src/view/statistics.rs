@@ -10,13 +10,13 @@ use serde::Serialize;
 #[serde(rename_all = "camelCase")]
 pub(super) struct StatisticsByVersion {
     #[serde(skip_serializing_if = "Option::is_none")]
-    started_after_last_scaling: Option<Selection>,
+    started_after_last_scaling: Option<VersionSelection>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    with_latest_config: Option<Selection>,
+    with_latest_config: Option<VersionSelection>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    with_outdated_config: Option<Selection>,
+    with_outdated_config: Option<VersionSelection>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    total_summary: Option<Selection>,
+    total_summary: Option<VersionSelection>,
 }
 
 impl StatisticsByVersion {
@@ -27,21 +27,21 @@ impl StatisticsByVersion {
             all().partition(|instance| instance.app.version >= app.config_version());
 
         Self {
-            started_after_last_scaling: Selection::new(&scaled, now),
-            with_latest_config: Selection::new(&latest, now),
-            with_outdated_config: Selection::new(&outdated, now),
-            total_summary: Selection::new(instances, now),
+            started_after_last_scaling: VersionSelection::new(&scaled, now),
+            with_latest_config: VersionSelection::new(&latest, now),
+            with_outdated_config: VersionSelection::new(&outdated, now),
+            total_summary: VersionSelection::new(instances, now),
         }
     }
 }
 
 /// The tasks of a range of versions.
 #[derive(Serialize)]
-struct Selection {
+struct VersionSelection {
     stats: Statistics,
 }
 
-impl Selection {
+impl VersionSelection {
     fn new(instances: &[&Instance], now: Timestamp) -> Option<Self> {
         if instances.is_empty() {
             return None;

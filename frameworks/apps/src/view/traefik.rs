@@ -62,10 +62,10 @@ impl<'a> TraefikConfig<'a> {
         let urls = rule.backends.iter().map(|backend| format!("{scheme}://{backend}"));
         let load_balancer = LoadBalancer::Http {
             pass_host_header: true,
-            servers: urls.map(Server::Url).collect(),
+            servers: urls.map(TraefikServer::Url).collect(),
             servers_transport,
         };
-        self.http.services.insert(name, Service { load_balancer });
+        self.http.services.insert(name, TraefikService { load_balancer });
     }
 
     /// Adds a route to both entry points, so that a path leads to the same app with and without
@@ -92,20 +92,20 @@ impl<'a> TraefikConfig<'a> {
 
         let mut router = Router::new("websecure", &format!("HostSNI(`{host}`)"), &name);
         router.tls = Some(Tls { cert_resolver: None, passthrough: true });
-        let servers = backends.into_iter().map(Server::Address).collect();
+        let servers = backends.into_iter().map(TraefikServer::Address).collect();
 
         let tcp = self.tcp.get_or_insert_default();
         tcp.routers.insert(name.clone(), router);
-        tcp.services.insert(name, Service { load_balancer: LoadBalancer::Tcp { servers } });
+        tcp.services.insert(name, TraefikService { load_balancer: LoadBalancer::Tcp { servers } });
     }
 
     fn add_tcp(&mut self, port: u16, backends: Vec<String>) {
         let name = format!("tcp-{port}");
-        let servers = backends.into_iter().map(Server::Address).collect();
+        let servers = backends.into_iter().map(TraefikServer::Address).collect();
 
         let tcp = self.tcp.get_or_insert_default();
         tcp.routers.insert(name.clone(), Router::new(&name, "HostSNI(`*`)", &name));
-        tcp.services.insert(name, Service { load_balancer: LoadBalancer::Tcp { servers } });
+        tcp.services.insert(name, TraefikService { load_balancer: LoadBalancer::Tcp { servers } });
     }
 }
 
@@ -118,7 +118,7 @@ struct Sections<'a> {
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     servers_transports: BTreeMap<String, ServersTransport>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    services: BTreeMap<String, Service>,
+    services: BTreeMap<String, TraefikService>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     routers: BTreeMap<String, Router<'a>>,
 }
@@ -137,7 +137,7 @@ struct ServersTransport {
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Service {
+struct TraefikService {
     load_balancer: LoadBalancer,
 }
 
@@ -193,19 +193,19 @@ struct ForwardingTimeouts {
 enum LoadBalancer {
     Http {
         pass_host_header: bool,
-        servers: Vec<Server>,
+        servers: Vec<TraefikServer>,
         #[serde(skip_serializing_if = "Option::is_none")]
         servers_transport: Option<String>,
     },
     Tcp {
-        servers: Vec<Server>,
+        servers: Vec<TraefikServer>,
     },
 }
 
 /// A backend: a URL for HTTP, or `host:port` for TCP.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-enum Server {
+enum TraefikServer {
     Url(String),
     Address(String),
 }

@@ -11,7 +11,7 @@ use super::account::allows;
 const NAMED_HOSTS_MAX: usize = 5;
 
 /// A host that serves a valid certificate, and depends on ACME for the next certificate.
-pub(crate) struct Site<'a> {
+pub(crate) struct AcmeSite<'a> {
     pub host: &'a str,
     pub expires: Timestamp,
     /// The directory of the certificate's authority. `None` if a former secret still serves.
@@ -35,10 +35,10 @@ impl Harm {
     pub(crate) fn check<'a>(
         old: Option<&AcmeSettings>,
         new: Option<&AcmeSettings>,
-        sites: impl Iterator<Item = Site<'a>>,
+        sites: impl Iterator<Item = AcmeSite<'a>>,
     ) -> Result<(), Harm> {
         let mut harm = Harm::default();
-        for Site { host, expires, issuer } in sites {
+        for AcmeSite { host, expires, issuer } in sites {
             let before = next_issuer(old, host);
             match next_issuer(new, host) {
                 after if after == before => {}

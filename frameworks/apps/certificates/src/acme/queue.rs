@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, VecDeque};
 use mezzo_apps_model::{PathId, Timestamp};
 use mezzo_limits::Shares;
 
-use super::quotas::Request;
+use super::quotas::DueOrder;
 use super::{Acme, Host};
-use crate::Job;
+use crate::CertificateJob;
 use crate::records::{Journal, host_key};
 
 /// Maximum number of hosts with a record. The top-level groups get shares of this number. At the
@@ -26,7 +26,7 @@ impl Acme {
         now: Timestamp,
         wanted: &Wanted<'_>,
         journal: &mut Journal,
-        jobs: &mut VecDeque<Job>,
+        jobs: &mut VecDeque<CertificateJob>,
     ) -> Option<Timestamp> {
         self.admit(wanted);
         self.prune(now, wanted, journal);
@@ -55,7 +55,7 @@ impl Acme {
             let order = self.hosts[&host].order.clone();
             let settings = &account.settings;
             let is_renewal = self.hosts[&host].has_certificate_from(&settings.directory);
-            let request = Request { host: &host, tenant: wanted[&host], settings, is_renewal };
+            let request = DueOrder { host: &host, tenant: wanted[&host], settings, is_renewal };
 
             if order.is_none()
                 && let Some(wait) = self.quotas.wait(&request)
@@ -74,8 +74,8 @@ impl Acme {
             self.running.insert(host.clone(), self.generation);
             let account = account.clone();
             jobs.push_back(match order {
-                Some(order) => Job::Finish { host, account, order },
-                None => Job::Open { host, account },
+                Some(order) => CertificateJob::Finish { host, account, order },
+                None => CertificateJob::Open { host, account },
             });
         }
 

@@ -15,7 +15,7 @@ use mezzo_apps_model::{PathId, Timestamp};
 use mezzo_limits::fits_share;
 use serde::{Deserialize, Serialize};
 
-use crate::records::{Journal, Record, quota_key};
+use crate::records::{CertificateRecord, Journal, quota_key};
 
 /// Maximum number of first orders in [`ORDER_WINDOW`], and separately of renewals. Let's Encrypt
 /// allows an account 300 orders.
@@ -26,7 +26,7 @@ const WEEK: Duration = Duration::from_hours(7 * 24);
 /// A limit within a sliding window.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum Quota {
+pub(crate) enum AcmeQuota {
     /// Orders for hosts without a certificate from the authority.
     FirstOrders,
     /// All other orders. With a quota of their own, they never wait for new hosts.
@@ -35,40 +35,40 @@ pub(crate) enum Quota {
     Domain(String),
 }
 
-impl Quota {
-    fn domain_of(host: &str) -> Quota {
-        Quota::Domain(psl::domain_str(host).unwrap_or(host).to_owned())
+impl AcmeQuota {
+    fn domain_of(host: &str) -> AcmeQuota {
+        AcmeQuota::Domain(psl::domain_str(host).unwrap_or(host).to_owned())
     }
 
     fn window(&self) -> Duration {
         match self {
-            Quota::FirstOrders | Quota::Renewals => ORDER_WINDOW,
-            Quota::Domain(_) => WEEK,
+            AcmeQuota::FirstOrders | AcmeQuota::Renewals => ORDER_WINDOW,
+            AcmeQuota::Domain(_) => WEEK,
         }
     }
 
     fn capacity(&self, settings: &AcmeSettings) -> usize {
         match self {
-            Quota::FirstOrders | Quota::Renewals => ORDERS_MAX,
-            Quota::Domain(_) => settings.weekly_limit(),
+            AcmeQuota::FirstOrders | AcmeQuota::Renewals => ORDERS_MAX,
+            AcmeQuota::Domain(_) => settings.weekly_limit(),
         }
     }
 }
 
 /// An order that is due.
-pub(super) struct Request<'a> {
+pub(super) struct DueOrder<'a> {
     pub host: &'a str,
     pub tenant: &'a PathId,
     pub settings: &'a AcmeSettings,
     pub is_renewal: bool,
 }
 
-impl Request<'_> {
-    fn quotas(&self) -> Vec<Quota> {
+impl DueOrder<'_> {
+    fn quotas(&self) -> Vec<AcmeQuota> {
         if self.is_renewal {
-            vec![Quota::Renewals]
+            vec![AcmeQuota::Renewals]
         } else {
-            vec![Quota::FirstOrders, Quota::domain_of(self.host)]
+            vec![AcmeQuota::FirstOrders, AcmeQuota::domain_of(self.host)]
         }
     }
 }
@@ -84,8 +84,8 @@ pub(crate) struct Charge {
 }
 
 /// The reason why an order waits.
-pub(crate) struct Wait {
-    quota: Quota,
+pub(crate) struct OrderWait {
+    quota: AcmeQuota,
     tenant: PathId,
     /// The tenant's charges.
     held: usize,
@@ -96,14 +96,14 @@ pub(crate) struct Wait {
     pub until: Timestamp,
 }
 
-impl fmt::Display for Wait {
+impl fmt::Display for OrderWait {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Wait { quota, tenant, held, total, capacity, until } = self;
+        let OrderWait { quota, tenant, held, total, capacity, until } = self;
         let hours = ORDER_WINDOW.as_secs() / 3600;
         let unit = match quota {
-            Quota::FirstOrders => format!("orders for new hosts per {hours} hours"),
-            Quota::Renewals => format!("renewals per {hours} hours"),
-            Quota::Domain(domain) => format!("new certificates per week for {domain}"),
+            AcmeQuota::FirstOrders => format!("orders for new hosts per {hours} hours"),
+            AcmeQuota::Renewals => format!("renewals per {hours} hours"),
+            AcmeQuota::Domain(domain) => format!("new certificates per week for {domain}"),
         };
 
         write!(
@@ -114,12 +114,13 @@ impl fmt::Display for Wait {
     }
 }
 
-/// The charges of each quota, oldest first. [`Quota::FirstOrders`] bounds the number of domains.
+/// The charges of each quota, oldest first. [`AcmeQuota::FirstOrders`] bounds the number of
+/// domains.
 #[derive(Default)]
-pub(crate) struct Quotas(BTreeMap<Quota, Vec<Charge>>);
+pub(crate) struct AcmeQuotas(BTreeMap<AcmeQuota, Vec<Charge>>);
 
-impl Quotas {
-    pub fn restore(&mut self, quota: Quota, charges: Vec<Charge>) {
+impl AcmeQuotas {
+    pub fn restore(&mut self, quota: AcmeQuota, charges: Vec<Charge>) {
         self.0.insert(quota, charges);
     }
 
@@ -139,21 +140,22 @@ impl Quotas {
     }
 
     /// Returns the longest wait among the quotas of a request, or `None` if the order may start.
-    pub(super) fn wait(&self, request: &Request<'_>) -> Option<Wait> {
+    pub(super) fn wait(&self, request: &DueOrder<'_>) -> Option<OrderWait> {
         let waits = request.quotas().into_iter().filter_map(|quota| self.wait_for(quota, request));
         waits.max_by_key(|wait| wait.until)
     }
 
-    pub(super) fn charge(&mut self, now: Timestamp, request: &Request<'_>, journal: &mut Journal) {
+    pub(super) fn charge(&mut self, now: Timestamp, request: &DueOrder<'_>, journal: &mut Journal) {
         for quota in request.quotas() {
             let charges = self.0.entry(quota.clone()).or_default();
             charges.push(Charge {
                 time: now,
                 tenant: request.tenant.clone(),
                 directory: request.settings.directory.clone(),
-                reserved_for: matches!(quota, Quota::Domain(_)).then(|| request.host.to_owned()),
+                reserved_for: matches!(quota, AcmeQuota::Domain(_))
+                    .then(|| request.host.to_owned()),
             });
-            journal.put(&Record::Quota(quota, charges.clone()));
+            journal.put(&CertificateRecord::Quota(quota, charges.clone()));
         }
     }
 
@@ -166,7 +168,7 @@ impl Quotas {
         issued_at: Option<Timestamp>,
         journal: &mut Journal,
     ) {
-        let quota = Quota::domain_of(host);
+        let quota = AcmeQuota::domain_of(host);
         let is_reservation = |charge: &Charge| {
             charge.reserved_for.as_deref() == Some(host) && charge.directory == directory
         };
@@ -177,11 +179,11 @@ impl Quotas {
         if let Some(time) = issued_at {
             charges.push(Charge { time, reserved_for: None, ..reservation });
         }
-        journal.put(&Record::Quota(quota, charges.clone()));
+        journal.put(&CertificateRecord::Quota(quota, charges.clone()));
     }
 
-    fn wait_for(&self, quota: Quota, request: &Request<'_>) -> Option<Wait> {
-        let Request { tenant, settings, .. } = *request;
+    fn wait_for(&self, quota: AcmeQuota, request: &DueOrder<'_>) -> Option<OrderWait> {
+        let DueOrder { tenant, settings, .. } = *request;
         let charges =
             self.0.get(&quota)?.iter().filter(|charge| charge.directory == settings.directory);
         let capacity = quota.capacity(settings);
@@ -199,6 +201,6 @@ impl Quotas {
             until = Some(charge.time.plus(quota.window()));
         }
 
-        Some(Wait { until: until?, quota, tenant: tenant.clone(), held, total, capacity })
+        Some(OrderWait { until: until?, quota, tenant: tenant.clone(), held, total, capacity })
     }
 }

@@ -5,13 +5,17 @@ use mezzo_apps_model::Timestamp;
 use mezzo_router_protocol::CertificateSet;
 
 use super::Certificates;
-use crate::demand::Need;
+use crate::demand::CertificateNeed;
 use crate::records::{handover_key, host_key, secret_key};
 use crate::{Certificate, SecretId};
 
 impl Certificates {
     /// Returns the secret that serves a host, or `None` for ACME.
-    pub(super) fn secret_of<'a>(&'a self, host: &str, need: &'a Need) -> Option<&'a SecretId> {
+    pub(super) fn secret_of<'a>(
+        &'a self,
+        host: &str,
+        need: &'a CertificateNeed,
+    ) -> Option<&'a SecretId> {
         need.secret.as_ref().or_else(|| Some(&self.handovers.active.get(host)?.secret))
     }
 

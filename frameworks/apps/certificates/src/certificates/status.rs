@@ -9,9 +9,9 @@ use mezzo_types::SecretName;
 
 use super::Certificates;
 use crate::acme::{Host, Issued};
-use crate::demand::Need;
+use crate::demand::CertificateNeed;
 use crate::records::{handover_key, host_key, secret_key};
-use crate::{Obstacle, SecretId};
+use crate::{OrderObstacle, SecretId};
 
 impl Certificates {
     /// Returns the status of a host. Returns `None` if no route needs or gets a certificate for the
@@ -101,8 +101,8 @@ impl Certificates {
     }
 
     /// Returns the reason why ACME would give a host no certificate.
-    pub fn obstacle(&self, host: &str) -> Option<Obstacle> {
-        self.suspension.clone().map(Obstacle::Storage).or_else(|| self.acme.obstacle(host))
+    pub fn obstacle(&self, host: &str) -> Option<OrderObstacle> {
+        self.suspension.clone().map(OrderObstacle::Storage).or_else(|| self.acme.obstacle(host))
     }
 
     /// Returns the app, the host and the secret of each route that names a secret.
@@ -137,7 +137,7 @@ impl Certificates {
     }
 
     /// Returns whether nothing but a temporary failure delays a host's order.
-    fn awaits_only_retry(&self, host: &str, need: &Need) -> bool {
+    fn awaits_only_retry(&self, host: &str, need: &CertificateNeed) -> bool {
         need.secret.is_none()
             && self.acme.hosts.get(host).is_some_and(Host::may_recover_soon)
             && !self.acme.waits.contains_key(host)
@@ -149,7 +149,7 @@ impl Certificates {
         self.acme.hosts.get(host)?.kept().iter().find_map(Issued::revocation_failure)
     }
 
-    fn storage_failure(&self, host: &str, need: &Need) -> Option<String> {
+    fn storage_failure(&self, host: &str, need: &CertificateNeed) -> Option<String> {
         let key = need.secret.as_ref().map_or_else(|| host_key(host), secret_key);
         let reason = self.journal.refusal(&key).or(self.journal.refusal(&handover_key(host)))?;
         Some(format!(
@@ -161,7 +161,7 @@ impl Certificates {
     fn secret_failure(&self, host: &str, id: &SecretId) -> Option<String> {
         match (self.copies.get(id), &self.suspension) {
             (Some(copy), _) => copy.check_host(host).err().map(|error| error.to_string()),
-            (None, Some(reason)) => Some(Obstacle::Storage(reason.clone()).to_string()),
+            (None, Some(reason)) => Some(OrderObstacle::Storage(reason.clone()).to_string()),
             (None, None) => self.copies.load_error(id).map(str::to_owned),
         }
     }

@@ -11,7 +11,7 @@ fn orders_only_within_domains() {
     assert_eq!(leader.settle(None), ["example.org", HOST]);
     assert_eq!(
         leader.core.obstacle("badexample.org"),
-        Some(Obstacle::OutsideDomains("example.org".to_owned()))
+        Some(OrderObstacle::OutsideDomains("example.org".to_owned()))
     );
 }
 
@@ -35,11 +35,11 @@ fn renews_after_two_thirds_of_lifetime() {
 fn next_leader_finishes_stored_order() {
     let mut leader = Leader::new();
     leader.round();
-    leader.core.handle(leader.now, Outcome::Opened { host: HOST.to_owned(), order: order() });
+    leader.core.handle(leader.now, JobOutcome::Opened { host: HOST.to_owned(), order: order() });
     leader.round();
     leader.fail_over();
     assert!(
-        matches!(&leader.round()[..], [Job::Finish { order: stored, .. }] if *stored == order())
+        matches!(&leader.round()[..], [CertificateJob::Finish { order: stored, .. }] if *stored == order())
     );
     assert_eq!(leader.core.published().answer(HOST, "token"), Some("answer"));
     assert_eq!(leader.state(), CertificateState::Pending);
@@ -53,7 +53,7 @@ fn continues_order_after_temporary_failure_or_rate_limit() {
         leader.wait(Duration::from_secs(seconds - 1));
         assert!(leader.round().is_empty());
         leader.wait(Duration::from_secs(1));
-        assert!(matches!(leader.round()[..], [Job::Finish { .. }]));
+        assert!(matches!(leader.round()[..], [CertificateJob::Finish { .. }]));
     }
 }
 
@@ -173,8 +173,8 @@ fn new_authority_replaces_certificates_and_ignores_earlier_jobs() {
     leader.core.enable_acme(account("second"));
     assert_eq!(leader.round().len(), 1);
     leader.core.enable_acme(account("third"));
-    leader.core.handle(leader.now, Outcome::Opened { host: HOST.to_owned(), order: order() });
-    assert!(matches!(leader.round()[..], [Job::Open { .. }]));
+    leader.core.handle(leader.now, JobOutcome::Opened { host: HOST.to_owned(), order: order() });
+    assert!(matches!(leader.round()[..], [CertificateJob::Open { .. }]));
     assert_eq!(leader.served(HOST), Some(HOST));
 }
 
@@ -188,7 +188,7 @@ fn flood_of_routes_is_limited_and_does_not_starve_other_group() {
     leader.route("/greedy/web", &hosts, None);
     leader.wait(Duration::from_mins(1));
     assert_eq!(leader.settle(None), [HOST]);
-    assert!(matches!(leader.core.obstacle(&hosts[1500]), Some(Obstacle::TooMany(_))));
+    assert!(matches!(leader.core.obstacle(&hosts[1500]), Some(OrderObstacle::TooMany(_))));
 }
 
 #[test]

@@ -6,9 +6,11 @@ use super::*;
 fn revoke_all(leader: &mut Leader) -> Vec<String> {
     let mut revoked = Vec::new();
     while let Some(job) = leader.round().pop() {
-        let Job::Revoke { host, account, pem } = job else { panic!("unexpected {job:?}") };
+        let CertificateJob::Revoke { host, account, pem } = job else {
+            panic!("unexpected {job:?}")
+        };
         revoked.push(format!("{} by {}", pem.expose(), account.unwrap().credentials));
-        leader.core.handle(leader.now, Outcome::Revoked { host, pem });
+        leader.core.handle(leader.now, JobOutcome::Revoked { host, pem });
     }
     revoked
 }
@@ -85,5 +87,5 @@ fn reports_why_reissue_cannot_proceed() {
 
     assert!(leader.round().is_empty());
     let pending = leader.core.pending_revocations(leader.now);
-    assert_eq!(pending[0].problem, Some(Obstacle::Off.to_string()));
+    assert_eq!(pending[0].problem, Some(OrderObstacle::Off.to_string()));
 }

@@ -114,7 +114,9 @@ fn copy_stored_with_users_spelling_serves_and_moves_to_canonical_key() {
     let id = SecretId { role: "shop".to_owned(), reference: "tls@01".to_owned() };
     let key = records::secret_key(&id);
     let copy = SecretCopy { version: 1, certificate: leader.certificate(WILDCARD) };
-    leader.store.insert(key, serde_json::to_vec(&records::Record::Secret(id, copy)).unwrap());
+    leader
+        .store
+        .insert(key, serde_json::to_vec(&records::CertificateRecord::Secret(id, copy)).unwrap());
 
     leader.fail_over();
     leader.route("/shop/web", &[HOST], Some(&format!("tls@{:01101}", 1)));

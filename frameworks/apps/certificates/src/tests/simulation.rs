@@ -76,7 +76,7 @@ impl Entry {
 #[derive(Default)]
 struct Simulation {
     leader: Leader,
-    jobs: Vec<Job>,
+    jobs: Vec<CertificateJob>,
     /// The text of a certificate is its position in this list.
     entries: Vec<Entry>,
     /// The position of each host's certificate.
@@ -158,34 +158,35 @@ impl Simulation {
         let now = self.leader.now;
         let message = "refused".to_owned();
         let outcome = match (self.jobs.remove(0), failure) {
-            (Job::Open { host, .. } | Job::Finish { host, .. }, Some(kind)) => {
-                Outcome::OrderFailed { host, kind, message }
+            (
+                CertificateJob::Open { host, .. } | CertificateJob::Finish { host, .. },
+                Some(kind),
+            ) => JobOutcome::OrderFailed { host, kind, message },
+            (CertificateJob::Open { host, .. }, None) => {
+                JobOutcome::Opened { host, order: Order { url: now.to_string(), ..order() } }
             }
-            (Job::Open { host, .. }, None) => {
-                Outcome::Opened { host, order: Order { url: now.to_string(), ..order() } }
-            }
-            (Job::Finish { host, order, .. }, None)
+            (CertificateJob::Finish { host, order, .. }, None)
                 if now.since(order.url.parse().unwrap()) >= WEEK =>
             {
-                Outcome::OrderFailed { host, kind: FailureKind::Rejected, message }
+                JobOutcome::OrderFailed { host, kind: FailureKind::Rejected, message }
             }
-            (Job::Finish { host, account, .. }, None) => self.issue(host, account),
-            (Job::Revoke { host, pem, .. }, Some(_)) => {
-                Outcome::RevocationFailed { host, pem, message }
+            (CertificateJob::Finish { host, account, .. }, None) => self.issue(host, account),
+            (CertificateJob::Revoke { host, pem, .. }, Some(_)) => {
+                JobOutcome::RevocationFailed { host, pem, message }
             }
-            (Job::Revoke { host, account, pem }, None) => {
+            (CertificateJob::Revoke { host, account, pem }, None) => {
                 let entry = &mut self.entries[pem.expose().parse::<usize>().unwrap()];
                 assert_eq!(account.unwrap().settings.directory, entry.directory);
                 assert!(entry.is_leaked || !entry.was_served, "revoked without a reissue");
                 entry.is_revoked = true;
-                Outcome::Revoked { host, pem }
+                JobOutcome::Revoked { host, pem }
             }
-            (Job::Load(_), _) => unreachable!("no route names a secret"),
+            (CertificateJob::Load(_), _) => unreachable!("no route names a secret"),
         };
         self.leader.core.handle(now, outcome);
     }
 
-    fn issue(&mut self, host: String, account: Account) -> Outcome {
+    fn issue(&mut self, host: String, account: Account) -> JobOutcome {
         let certificate = self.leader.certificate(&self.entries.len().to_string());
         self.entries.push(Entry {
             host: host.clone(),
@@ -195,7 +196,7 @@ impl Simulation {
             is_leaked: false,
             is_revoked: false,
         });
-        Outcome::Issued { host, certificate }
+        JobOutcome::Issued { host, certificate }
     }
 
     fn check_served(&mut self) {

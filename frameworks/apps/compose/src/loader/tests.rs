@@ -3,7 +3,7 @@ use std::fs;
 use tempfile::TempDir;
 
 use super::*;
-use crate::{Message, Options, translate};
+use crate::{KeyMessage, Options, translate};
 
 /// A directory with files. The first file is the project's Compose file.
 struct Checkout {
@@ -27,7 +27,7 @@ impl Checkout {
     fn assert_loads(self, expected: &str) {
         let report = Report::default();
         let variables = [("OUTER".to_owned(), "outer".to_owned())].into();
-        let context = Context { directory: PathName::new("."), variables: &variables };
+        let context = FileContext { directory: PathName::new("."), variables: &variables };
         let documents = self.documents.into_iter().map(|value| Document::new(value, None));
 
         let project =
@@ -45,7 +45,7 @@ impl Checkout {
     #[track_caller]
     fn error(&self) -> String {
         let errors =
-            Vec::from_iter(self.translate().messages.errors.iter().map(Message::to_string));
+            Vec::from_iter(self.translate().messages.errors.iter().map(KeyMessage::to_string));
         assert_eq!(errors.len(), 1, "{errors:?}");
         errors.concat()
     }

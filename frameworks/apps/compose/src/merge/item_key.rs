@@ -3,14 +3,14 @@
 use serde_json::Value;
 
 use crate::mount::Mount;
-use crate::node::Node;
+use crate::node::YamlNode;
 use crate::path_name::PathName;
 use crate::report::Report;
 
 /// Returns the key of an item of the list at `path`. By default, the whole item is its key.
 pub(super) fn of(item: &Value, path: &[&str]) -> String {
     // The translation reports the invalid items.
-    let node = Node { value: item, path: String::new(), report: &Report::default() };
+    let node = YamlNode { value: item, path: String::new(), report: &Report::default() };
 
     let key = match path {
         ["services", _, "volumes"] => Mount::read(&node).map(|mount| mount.target),
@@ -32,7 +32,7 @@ pub(super) fn of(item: &Value, path: &[&str]) -> String {
 }
 
 /// Returns `IP:PUBLISHED:TARGET/PROTOCOL`.
-fn port(item: &Node<'_>) -> Option<String> {
+fn port(item: &YamlNode<'_>) -> Option<String> {
     let [target, published, address, protocol] = if let Some(text) = item.text() {
         let (ports, protocol) = text.split_once('/').unzip();
         let mut parts = ports.unwrap_or(&text).rsplitn(3, ':');
@@ -47,12 +47,12 @@ fn port(item: &Node<'_>) -> Option<String> {
 }
 
 /// Returns the path of a secret or config in the container. A relative target is in `directory`.
-fn file_target(item: &Node<'_>, directory: &str) -> Option<String> {
+fn file_target(item: &YamlNode<'_>, directory: &str) -> Option<String> {
     let target = item.text().or_else(|| long_target(item))?;
     Some(if target.starts_with('/') { target } else { format!("{directory}/{target}") })
 }
 
-fn device_target(item: &Node<'_>) -> Option<String> {
+fn device_target(item: &YamlNode<'_>) -> Option<String> {
     match item.text() {
         Some(text) => field(&text, 1).or(Some(text)),
         None => long_target(item),
@@ -60,7 +60,7 @@ fn device_target(item: &Node<'_>) -> Option<String> {
 }
 
 /// Returns the target of an item in the long notation, which is its source by default.
-fn long_target(item: &Node<'_>) -> Option<String> {
+fn long_target(item: &YamlNode<'_>) -> Option<String> {
     item.peek("target").text().or_else(|| item.peek("source").text())
 }
 

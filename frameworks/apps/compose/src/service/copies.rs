@@ -12,11 +12,11 @@
 
 use std::path::{Path, PathBuf};
 
-use mezzo_apps_model::{FILES_BYTES_MAX, FILES_MAX, Parameter, ProjectMount, Volume};
+use mezzo_apps_model::{ContainerVolume, FILES_BYTES_MAX, FILES_MAX, Parameter, ProjectMount};
 
 use super::Service;
-use crate::local::{self, Entry, LocalError, Tree};
-use crate::node::Node;
+use crate::local::{self, CopiedEntry, LocalError, Tree};
+use crate::node::YamlNode;
 use crate::planned_image::{ImageEntry, ImageSource, ImageUse, image_name};
 
 /// Maximum number of entries of an image. The client keeps their paths in memory.
@@ -73,7 +73,7 @@ impl LocalCopy {
 
         // The translation inserts the name of the image, which other services may share.
         let file = self.source.is_file().then_some(FILE_NAME);
-        service.add_volume(Volume::image(&self.target, "", file));
+        service.add_volume(ContainerVolume::image(&self.target, "", file));
 
         let last_name = self.source.file_name().unwrap_or_default().to_string_lossy();
         let name = image_name(&project.name, &format!("files-{last_name}"));
@@ -89,7 +89,7 @@ impl LocalCopy {
         let found = local::walk(&self.source, &self.target, is_covered, IMAGE_ENTRIES_MAX)?;
 
         let mut entries = Vec::new();
-        for Entry { source, target, children } in found {
+        for CopiedEntry { source, target, children } in found {
             let path = match target.strip_prefix(&format!("{}/", self.target)) {
                 Some(rest) => rest.to_owned(),
                 None if children.is_none() => FILE_NAME.to_owned(),
@@ -117,13 +117,13 @@ impl LocalCopy {
         self.covered.iter().any(|other| Path::new(target).starts_with(other))
     }
 
-    fn origin<'a>(&self, service: &Node<'a>) -> Node<'a> {
-        Node { path: self.origin.clone(), ..service.clone() }
+    fn origin<'a>(&self, service: &YamlNode<'a>) -> YamlNode<'a> {
+        YamlNode { path: self.origin.clone(), ..service.clone() }
     }
 }
 
 /// Reports why a path cannot be copied.
-pub(super) fn report(origin: &Node<'_>, error: &LocalError) {
+pub(super) fn report(origin: &YamlNode<'_>, error: &LocalError) {
     match error {
         LocalError::ForeignLink(_) => origin.error(format!("{error}; mount its target separately")),
         LocalError::TooManyEntries { .. } => {

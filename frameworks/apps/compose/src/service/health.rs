@@ -6,7 +6,7 @@
 use mezzo_apps_model::{DockerCheck, HealthCommand, Patch};
 
 use super::Service;
-use crate::node::Node;
+use crate::node::YamlNode;
 
 pub(super) fn write(service: &mut Service<'_>) {
     let node = service.node.get("healthcheck");
@@ -29,7 +29,7 @@ pub(super) fn write(service: &mut Service<'_>) {
     }
 }
 
-fn command(test: &Node<'_>) -> Option<HealthCommand> {
+fn command(test: &YamlNode<'_>) -> Option<HealthCommand> {
     let mut words = test.texts();
     if test.value.is_string() {
         words.insert(0, "CMD-SHELL".to_owned());

@@ -13,10 +13,10 @@
 
 use std::collections::BTreeSet;
 
-use mezzo_apps_model::{GiveUp, Instances, JobFields, Lifecycle, RestartPolicy, Seconds};
+use mezzo_apps_model::{GiveUp, InstanceRule, JobFields, Lifecycle, RestartPolicy, Seconds};
 
 use super::Service;
-use crate::node::Node;
+use crate::node::YamlNode;
 
 const STARTED: &str = "service_started";
 const HEALTHY: &str = "service_healthy";
@@ -28,7 +28,7 @@ const JOB_RETRIES: u32 = 10;
 const SWARM_KEYS: [&str; 4] = ["mode", "placement", "rollback_config", "update_config"];
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Restart {
+enum RestartKey {
     Never,
     OnFailure,
     Always,
@@ -36,21 +36,21 @@ enum Restart {
 
 /// `restart`, or `deploy.restart_policy`.
 struct Policy<'a> {
-    origin: Node<'a>,
-    restart: Option<Restart>,
+    origin: YamlNode<'a>,
+    restart: Option<RestartKey>,
     attempts: Option<u32>,
 }
 
 impl<'a> Policy<'a> {
-    fn read(service: &Node<'a>) -> Policy<'a> {
+    fn read(service: &YamlNode<'a>) -> Policy<'a> {
         let swarm = service.get("deploy").get("restart_policy");
         let origin = swarm.get("condition").or(service.get("restart"));
         let parsed = origin.parse("'no', 'always', 'unless-stopped' or 'on-failure[:N]'", |text| {
             Some(match text {
-                "no" | "none" | "false" => (Restart::Never, Some(0)),
-                "always" | "unless-stopped" | "any" => (Restart::Always, None),
-                "on-failure" => (Restart::OnFailure, None),
-                _ => (Restart::OnFailure, Some(text.strip_prefix("on-failure:")?.parse().ok()?)),
+                "no" | "none" | "false" => (RestartKey::Never, Some(0)),
+                "always" | "unless-stopped" | "any" => (RestartKey::Always, None),
+                "on-failure" => (RestartKey::OnFailure, None),
+                _ => (RestartKey::OnFailure, Some(text.strip_prefix("on-failure:")?.parse().ok()?)),
             })
         });
 
@@ -62,7 +62,7 @@ impl<'a> Policy<'a> {
 
 /// The way in which a service runs.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Kind {
+enum LifecycleKind {
     App,
     /// A job that runs once for each release.
     Migration,
@@ -70,23 +70,23 @@ enum Kind {
     Job,
 }
 
-impl Kind {
-    fn of(service: &Service<'_>, restart: Option<Restart>) -> Kind {
+impl LifecycleKind {
+    fn of(service: &Service<'_>, restart: Option<RestartKey>) -> LifecycleKind {
         let job = service.extension("job");
         let is_scheduled = !job["schedule"].is_null();
 
         // A stored job stays a job, although `restart: "no"` alone makes no job.
         let stored = service.project.deployed.app(&service.definition.id);
-        let stays_migration = restart == Some(Restart::Never)
+        let stays_migration = restart == Some(RestartKey::Never)
             && stored.is_some_and(|stored| stored.mezzo.runs_on_deploy());
         let is_declared = service.node.value["deploy"]["mode"] == "replicated-job";
 
         if is_awaited(service, COMPLETED) || ((is_declared || stays_migration) && !is_scheduled) {
-            Kind::Migration
+            LifecycleKind::Migration
         } else if job.is_null() {
-            Kind::App
+            LifecycleKind::App
         } else {
-            Kind::Job
+            LifecycleKind::Job
         }
     }
 }
@@ -102,8 +102,8 @@ pub(super) fn write(service: &mut Service<'_>) {
     service.definition.backoff_seconds = swarm.get("delay").seconds();
     let window = swarm.get("window").seconds().filter(|seconds| *seconds > 0);
 
-    match Kind::of(service, policy.restart) {
-        Kind::App => write_app(service, &policy, count, window),
+    match LifecycleKind::of(service, policy.restart) {
+        LifecycleKind::App => write_app(service, &policy, count, window),
         kind => write_job(service, &policy, count, kind),
     }
     check_stored_kind(service);
@@ -116,7 +116,7 @@ pub(super) fn write(service: &mut Service<'_>) {
     }
 
     if mode == Some("global") {
-        service.definition.mezzo.instances = Some(Instances::Every);
+        service.definition.mezzo.instances = Some(InstanceRule::Every);
         if count > 1 {
             replicas.error("cannot be combined with `mode: global`");
         }
@@ -130,11 +130,11 @@ fn write_app(service: &mut Service<'_>, policy: &Policy<'_>, count: u32, window:
     let deploy = service.node.peek("deploy");
     let is_for_swarm = SWARM_KEYS.iter().any(|key| deploy.peek(key).is_set());
     // Docker does not restart a service without a policy, but a cluster should after a failure.
-    let default = if is_for_swarm { Restart::Always } else { Restart::OnFailure };
+    let default = if is_for_swarm { RestartKey::Always } else { RestartKey::OnFailure };
 
     // An exit must not satisfy `service_healthy`.
     let may_complete =
-        policy.restart.unwrap_or(default) != Restart::Always && !is_awaited(service, HEALTHY);
+        policy.restart.unwrap_or(default) != RestartKey::Always && !is_awaited(service, HEALTHY);
 
     service.definition.instances = Some(count);
     let settings = &mut service.definition.mezzo;
@@ -146,15 +146,16 @@ fn write_app(service: &mut Service<'_>, policy: &Policy<'_>, count: u32, window:
     }
 }
 
-fn write_job(service: &mut Service<'_>, policy: &Policy<'_>, count: u32, kind: Kind) {
-    let is_migration = kind == Kind::Migration;
-    if is_migration && policy.restart == Some(Restart::Always) {
+fn write_job(service: &mut Service<'_>, policy: &Policy<'_>, count: u32, kind: LifecycleKind) {
+    let is_migration = kind == LifecycleKind::Migration;
+    if is_migration && policy.restart == Some(RestartKey::Always) {
         policy.origin.error("must be \"no\" or on-failure in a service that runs to completion");
     }
 
     // `replicas: 0` keeps Docker from starting a service that has a schedule here.
     let count = if is_migration { count } else { count.max(1) };
-    let default_retries = if policy.restart == Some(Restart::OnFailure) { JOB_RETRIES } else { 0 };
+    let default_retries =
+        if policy.restart == Some(RestartKey::OnFailure) { JOB_RETRIES } else { 0 };
     service.definition.mezzo.lifecycle = Some(Lifecycle::Compose);
     service.definition.mezzo.job = Some(JobFields {
         completions: Some(count),

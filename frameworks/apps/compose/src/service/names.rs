@@ -23,8 +23,8 @@ use mezzo_types::{
 
 use super::Service;
 use super::network::{DOCKER_BRIDGE, segment_of};
-use crate::node::Node;
-use crate::project::Project;
+use crate::node::YamlNode;
+use crate::project::ComposeProject;
 
 /// Maximum number of entries in `mezzo.aliases`.
 const GROUP_ALIASES_MAX: usize = 4;
@@ -140,7 +140,7 @@ fn unshared_names(service: &Service<'_>) -> Vec<String> {
 }
 
 /// Returns the names that the file gives to a service, and the name of its app.
-fn declared(project: &Project<'_>, key: &str, service: &Node<'_>) -> Vec<String> {
+fn declared(project: &ComposeProject<'_>, key: &str, service: &YamlNode<'_>) -> Vec<String> {
     let mut origins = vec![service.get("container_name"), service.get("hostname")];
     for (_, entry) in service.get("networks").names() {
         origins.extend(entry.get("aliases").items());
@@ -159,6 +159,6 @@ fn is_single(service: &Service<'_>) -> bool {
     service.replicas() <= 1 && !service.is_global() && service.extension("autoscale").is_null()
 }
 
-fn lowercase(node: &Node<'_>) -> Option<String> {
+fn lowercase(node: &YamlNode<'_>) -> Option<String> {
     node.text().filter(|text| !text.is_empty()).map(|text| text.to_ascii_lowercase())
 }

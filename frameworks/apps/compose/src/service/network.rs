@@ -14,7 +14,7 @@ use mezzo_types::CLUSTER_NETWORK;
 
 use super::{Service, names};
 use crate::network::ProjectNetwork;
-use crate::project::Project;
+use crate::project::ComposeProject;
 use crate::report::EXTENSION;
 
 const DEFAULT_NETWORK: &str = "default";
@@ -120,7 +120,7 @@ fn join_networks(service: &mut Service<'_>) {
 }
 
 /// Returns the segment of the network that the file calls `key`.
-pub(super) fn segment_of(project: &Project<'_>, key: &str) -> String {
+pub(super) fn segment_of(project: &ComposeProject<'_>, key: &str) -> String {
     let network = project.networks.get(key);
     network.unwrap_or(&ProjectNetwork::default()).segment(key, project)
 }

@@ -8,7 +8,7 @@ use mezzo_apps_model::{App, Container, Docker, Parameter, defaults};
 use mezzo_types::{ContainerRequest, is_container_sysctl};
 
 use super::{Service, push_unique};
-use crate::node::Node;
+use crate::node::YamlNode;
 
 /// Keys with one value, and their parameters.
 const SCALARS: [(&str, &str); 8] = [
@@ -45,7 +45,7 @@ const HOST_CAPABILITIES: [&str; 4] = ["NET_ADMIN", "SYS_MODULE", "SYS_RAWIO", "S
 
 impl Service<'_> {
     /// Adds a parameter. Checks it alone, so that an error names its origin.
-    pub(super) fn parameter(&mut self, key: &str, value: String, origin: &Node<'_>) {
+    pub(super) fn parameter(&mut self, key: &str, value: String, origin: &YamlNode<'_>) {
         let parameter = Parameter { key: key.to_owned(), value };
         let docker = Docker {
             image: "any".to_owned(),
@@ -65,7 +65,7 @@ impl Service<'_> {
     }
 
     /// Adds a parameter if `origin` is set. Its value follows `prefix`.
-    fn copy_parameter(&mut self, key: &str, prefix: &str, origin: &Node<'_>) {
+    fn copy_parameter(&mut self, key: &str, prefix: &str, origin: &YamlNode<'_>) {
         if let Some(value) = origin.text() {
             self.parameter(key, format!("{prefix}{value}"), origin);
         }
@@ -135,7 +135,7 @@ pub(super) fn write(service: &mut Service<'_>) {
     sysctls(service, &node.get("sysctls"));
 }
 
-fn warn_of_host_capabilities(service: &Node<'_>) {
+fn warn_of_host_capabilities(service: &YamlNode<'_>) {
     if service.get("privileged").is_true() {
         return;
     }
@@ -152,7 +152,7 @@ fn warn_of_host_capabilities(service: &Node<'_>) {
 }
 
 /// The scheduler checks that the service has the namespace of each parameter for itself.
-fn sysctls(service: &mut Service<'_>, node: &Node<'_>) {
+fn sysctls(service: &mut Service<'_>, node: &YamlNode<'_>) {
     // The order must restart nothing.
     let mut pairs = node.pairs();
     pairs.sort_by(|left, right| left.0.cmp(&right.0));
@@ -180,7 +180,7 @@ fn sysctls(service: &mut Service<'_>, node: &Node<'_>) {
 }
 
 /// Returns `SOURCE:TARGET:PERMISSIONS` for both notations.
-fn device(entry: &Node<'_>) -> Option<String> {
+fn device(entry: &YamlNode<'_>) -> Option<String> {
     let [source, target, permissions] = if entry.value.is_object() {
         [entry.get("source").required(), entry.get("target"), entry.get("permissions")]
             .map(|part| part.text())
@@ -196,7 +196,7 @@ fn device(entry: &Node<'_>) -> Option<String> {
     ))
 }
 
-fn extra_hosts(service: &mut Service<'_>, hosts: &Node<'_>) {
+fn extra_hosts(service: &mut Service<'_>, hosts: &YamlNode<'_>) {
     if hosts.value.is_object() {
         for (name, addresses) in hosts.entries() {
             for address in addresses.items() {

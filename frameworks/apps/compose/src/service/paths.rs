@@ -2,13 +2,13 @@
 
 use std::path::Path;
 
-use mezzo_apps_model::{ProjectMount, Volume};
+use mezzo_apps_model::{ContainerVolume, ProjectMount};
 
 use super::copies::{self, LocalCopy};
 use super::{Service, volumes};
 use crate::data_paths::Storage;
 use crate::host_path;
-use crate::mount::{Mount, Source};
+use crate::mount::{Mount, MountSource};
 use crate::path_name::PathName;
 
 /// Adds a mount for each path with data that lies within a mounted path, and is stored elsewhere.
@@ -16,11 +16,11 @@ use crate::path_name::PathName;
 pub(super) fn add_nested(service: &Service<'_>, mounts: &mut Vec<Mount<'_>>) {
     let mut nested = Vec::new();
     for mount in &*mounts {
-        let Source::Path(text) = &mount.source else { continue };
+        let MountSource::Path(text) = &mount.source else { continue };
         for (path, rest) in service.data.below(&service.project.path_name(text)) {
             let target = format!("{}/{rest}", mount.target);
             if !is_covered(&target, mount, mounts) {
-                let source = Source::Path(path.to_string());
+                let source = MountSource::Path(path.to_string());
                 nested.push(Mount { source, target, ..mount.clone() });
             }
         }
@@ -57,7 +57,7 @@ pub(super) fn write(service: &mut Service<'_>, mount: &Mount<'_>, text: &str, al
 
 fn on_agent(service: &mut Service<'_>, mount: &Mount<'_>, path: &PathName) {
     service.is_exclusive |= !mount.is_read_only;
-    service.add_volume(Volume::host(&mount.target, path.as_str(), mount.mode()));
+    service.add_volume(ContainerVolume::host(&mount.target, path.as_str(), mount.mode()));
 }
 
 fn copy(service: &mut Service<'_>, mount: &Mount<'_>, path: &PathName, all: &[Mount<'_>]) {

@@ -3,7 +3,7 @@
 use mezzo_toolkit::{Operator, Pattern, PatternError};
 
 use super::{Service, push_unique};
-use crate::node::Node;
+use crate::node::YamlNode;
 
 const MANAGERS: &str = "no agent meets it, because services run only on workers; remove the item, \
                         or choose an agent with node.hostname";
@@ -39,7 +39,7 @@ fn constrain(service: &mut Service<'_>, field: &str, operator: &Operator, writte
 }
 
 /// Returns the agents' field that a constraint tests, and the test.
-fn constraint(item: &Node<'_>) -> Option<(String, Operator)> {
+fn constraint(item: &YamlNode<'_>) -> Option<(String, Operator)> {
     let text = item.text()?;
     let is_equal = text.contains("==");
     let Some((key, value)) = text.split_once("==").or(text.split_once("!=")) else {
@@ -75,7 +75,7 @@ fn constraint(item: &Node<'_>) -> Option<(String, Operator)> {
 }
 
 /// Handles a property that is the same on all agents, and therefore needs no constraint.
-fn check_fixed<T>(item: &Node<'_>, is_met: bool, rule: &str) -> Option<T> {
+fn check_fixed<T>(item: &YamlNode<'_>, is_met: bool, rule: &str) -> Option<T> {
     if is_met { None } else { item.fail(rule) }
 }
 
@@ -88,7 +88,7 @@ fn architecture(name: &str) -> &str {
     }
 }
 
-fn field(key: &str, origin: &Node<'_>) -> Option<String> {
+fn field(key: &str, origin: &YamlNode<'_>) -> Option<String> {
     let field = match key {
         "node.hostname" => Some("@name"),
         "node.id" => Some("@agent"),

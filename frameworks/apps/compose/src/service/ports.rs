@@ -17,7 +17,7 @@ use mezzo_apps_model::routing::RESERVED_PORTS;
 use mezzo_apps_model::{App, PortMapping, Protocol, ROUTES_MAX, Route};
 
 use super::{Service, push_unique, routes};
-use crate::node::Node;
+use crate::node::YamlNode;
 use crate::routing::PrivatePort;
 
 /// Maximum size of a range whose ports are listed, which is the number of ports that an app can
@@ -29,7 +29,7 @@ const PRIVATE_RANGE_MAX: usize = 16;
 const SYNTAX: &str = "[[IP:]PUBLISHED:]TARGET[/udp], with ports from 1 to 65535, or ranges";
 
 /// An item of `ports` or `expose`.
-struct Entry {
+struct PortEntry {
     targets: RangeInclusive<u16>,
     /// `None` for any port.
     published: Option<RangeInclusive<u16>>,
@@ -58,7 +58,7 @@ pub(super) fn write(service: &mut Service<'_>) {
     }
 
     for item in node.get("expose").items() {
-        let parse = |text: &str| if text.contains(':') { None } else { Entry::short(text) };
+        let parse = |text: &str| if text.contains(':') { None } else { PortEntry::short(text) };
         if let Some(entry) = item.parse("a port or a range, such as 80 or 7000-7010/udp", parse) {
             expose(&entry, RANGE_MAX, &mut mappings);
         }
@@ -70,17 +70,17 @@ pub(super) fn write(service: &mut Service<'_>) {
 }
 
 /// Returns whether a service asks to publish a TCP port, even if that port stays private.
-pub(super) fn publishes(service: &Node<'_>, port: u16) -> bool {
+pub(super) fn publishes(service: &YamlNode<'_>, port: u16) -> bool {
     tcp_targets(&read_ports(service)).contains_key(&port)
 }
 
-fn read_ports(service: &Node<'_>) -> Vec<Entry> {
+fn read_ports(service: &YamlNode<'_>) -> Vec<PortEntry> {
     let mut entries = Vec::new();
     for item in service.get("ports").items() {
         let entry = if item.value.is_object() {
-            Entry::long(&item)
+            PortEntry::long(&item)
         } else {
-            item.parse(SYNTAX, Entry::short)
+            item.parse(SYNTAX, PortEntry::short)
         };
         let Some(entry) = entry else { continue };
 
@@ -96,13 +96,13 @@ fn read_ports(service: &Node<'_>) -> Vec<Entry> {
 }
 
 /// Returns the target of each published TCP port.
-fn tcp_targets(entries: &[Entry]) -> BTreeMap<u16, u16> {
+fn tcp_targets(entries: &[PortEntry]) -> BTreeMap<u16, u16> {
     let tcp = entries.iter().filter(|entry| entry.protocol == Protocol::Tcp);
-    tcp.flat_map(Entry::pairs).collect()
+    tcp.flat_map(PortEntry::pairs).collect()
 }
 
 /// Opens all ports of an entry, or returns false and opens none.
-fn publish(service: &mut Service<'_>, entry: &Entry, mappings: &mut Vec<PortMapping>) -> bool {
+fn publish(service: &mut Service<'_>, entry: &PortEntry, mappings: &mut Vec<PortMapping>) -> bool {
     let host_ip = entry.address.filter(|address| !address.is_unspecified());
     // Docker publishes no port of a container that has only internal networks.
     let is_internal = service.definition.mezzo.internal;
@@ -148,7 +148,7 @@ fn publish(service: &mut Service<'_>, entry: &Entry, mappings: &mut Vec<PortMapp
 }
 
 /// A loopback address means the user's machine, which only `mezzo dev` has.
-fn can_bind(service: &Service<'_>, entry: &Entry) -> bool {
+fn can_bind(service: &Service<'_>, entry: &PortEntry) -> bool {
     let Some(address) = entry.address.filter(IpAddr::is_loopback) else { return true };
     service.project.options.is_dev
         && address.is_ipv4()
@@ -157,7 +157,7 @@ fn can_bind(service: &Service<'_>, entry: &Entry) -> bool {
 
 /// Notes in the definition that the routers have not opened an entry. The user relies on that from
 /// now on, so a later apply must not open the port just because it has become available.
-fn mark_private(entry: &Entry, mappings: &mut Vec<PortMapping>) {
+fn mark_private(entry: &PortEntry, mappings: &mut Vec<PortMapping>) {
     expose(entry, PRIVATE_RANGE_MAX, mappings);
     if let Some(mapping) = mappings.iter_mut().find(|mapping| entry.starts_at(mapping)) {
         mapping.labels.insert(entry.private_label(), "true".to_owned());
@@ -165,7 +165,7 @@ fn mark_private(entry: &Entry, mappings: &mut Vec<PortMapping>) {
 }
 
 /// A service keeps its TCP routes, even if their ports are no longer allowed.
-fn routers_open(service: &mut Service<'_>, entry: &Entry) -> bool {
+fn routers_open(service: &mut Service<'_>, entry: &PortEntry) -> bool {
     if service.definition.mezzo.routes.len() + entry.targets.len() > ROUTES_MAX {
         return false;
     }
@@ -204,7 +204,7 @@ fn routers_open(service: &mut Service<'_>, entry: &Entry) -> bool {
 }
 
 /// Tells the user how to open those `ports` of a private entry that no flag opens yet.
-fn offer_ports(service: &Service<'_>, entry: &Entry, ports: &[u16]) {
+fn offer_ports(service: &Service<'_>, entry: &PortEntry, ports: &[u16]) {
     let added = &service.project.options.routing.added;
     let is_requested =
         |port| added.iter().flat_map(|flag| &flag.url).any(|url| url.port == Some(port));
@@ -222,7 +222,7 @@ fn offer_ports(service: &Service<'_>, entry: &Entry, ports: &[u16]) {
 }
 
 /// A project keeps its ports while its own tasks use them, and while their agent may be down.
-fn agents_open(service: &mut Service<'_>, entry: &Entry) -> bool {
+fn agents_open(service: &mut Service<'_>, entry: &PortEntry) -> bool {
     let project = service.project;
     let routing = &project.options.routing;
     let ports = Vec::from_iter(entry.pairs().map(|(port, _)| port));
@@ -239,7 +239,7 @@ fn agents_open(service: &mut Service<'_>, entry: &Entry) -> bool {
 
 /// Lists the ports of an entry without host ports. A range above `count_max` gets only its first
 /// port.
-fn expose(entry: &Entry, count_max: usize, mappings: &mut Vec<PortMapping>) {
+fn expose(entry: &PortEntry, count_max: usize, mappings: &mut Vec<PortMapping>) {
     let count = if entry.targets.len() > count_max { 1 } else { count_max };
     for target in entry.targets.clone().take(count) {
         if !mappings
@@ -252,7 +252,7 @@ fn expose(entry: &Entry, count_max: usize, mappings: &mut Vec<PortMapping>) {
 }
 
 /// Tells the user of the entries that neither a route nor another entry has published.
-fn list_private(service: &mut Service<'_>, entries: &[&Entry]) {
+fn list_private(service: &mut Service<'_>, entries: &[&PortEntry]) {
     let declared = routes::declared(service.node);
     let has_route = !declared.is_empty() || !service.definition.mezzo.routes.is_empty();
     let mappings = service.definition.container.port_mappings.as_deref().unwrap_or_default();
@@ -293,11 +293,11 @@ fn add(mappings: &mut Vec<PortMapping>, new: PortMapping) -> usize {
     mappings.len() - 1
 }
 
-impl Entry {
-    fn short(text: &str) -> Option<Entry> {
+impl PortEntry {
+    fn short(text: &str) -> Option<PortEntry> {
         let (ports, name) = text.split_once('/').unwrap_or((text, "tcp"));
         let mut parts = ports.rsplitn(3, ':');
-        Some(Entry {
+        Some(PortEntry {
             targets: range(parts.next()?)?,
             published: published(parts.next().unwrap_or_default())?,
             address: match parts.next() {
@@ -309,12 +309,12 @@ impl Entry {
         })
     }
 
-    fn long(item: &Node<'_>) -> Option<Entry> {
+    fn long(item: &YamlNode<'_>) -> Option<PortEntry> {
         // These keys only describe the port, as in Docker.
         item.get("name");
         item.get("app_protocol");
 
-        Some(Entry {
+        Some(PortEntry {
             published: item.get("published").parse("a port up to 65535", published).flatten(),
             address: item.get("host_ip").parse("an IP address", address),
             protocol: item.get("protocol").parse("'tcp' or 'udp'", protocol).unwrap_or_default(),

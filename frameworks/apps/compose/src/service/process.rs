@@ -5,7 +5,7 @@ use mezzo_types::ADDRESS_VARIABLES_SWITCH;
 
 use super::Service;
 use crate::env_file::{self, Format};
-use crate::node::Node;
+use crate::node::YamlNode;
 use crate::variables::Variables;
 
 pub(super) fn write(service: &mut Service<'_>) {
@@ -55,7 +55,7 @@ fn image(service: &mut Service<'_>) {
 }
 
 /// Reads a list of words, or splits a string as a shell would.
-fn words(node: &Node<'_>) -> Option<Vec<String>> {
+fn words(node: &YamlNode<'_>) -> Option<Vec<String>> {
     if node.value.is_array() {
         return Some(node.texts());
     }
@@ -106,7 +106,7 @@ fn environment(service: &mut Service<'_>) {
 
 fn read_env_file(
     service: &mut Service<'_>,
-    entry: &Node<'_>,
+    entry: &YamlNode<'_>,
     outer: &Variables,
     target: &mut Variables,
 ) {

@@ -8,7 +8,7 @@ use mezzo_apps_model::defaults::{COMPOSE_CPUS, MEM_MB};
 use mezzo_apps_model::{Limit, Patch};
 
 use super::Service;
-use crate::node::Node;
+use crate::node::YamlNode;
 
 pub(super) fn write(service: &mut Service<'_>) {
     let node = service.node;
@@ -30,8 +30,8 @@ pub(super) fn write(service: &mut Service<'_>) {
         Some(devices.iter().filter_map(gpu_count).fold(0, u32::saturating_add));
 }
 
-fn cpus(service: &mut Service<'_>, reservation: &Node<'_>, limit: &Node<'_>) {
-    let amount = |node: &Node<'_>| {
+fn cpus(service: &mut Service<'_>, reservation: &YamlNode<'_>, limit: &YamlNode<'_>) {
+    let amount = |node: &YamlNode<'_>| {
         let parse =
             |text: &str| text.parse().ok().filter(|cpus: &f64| cpus.is_finite() && *cpus >= 0.0);
         node.parse("a number such as 0.5", parse).filter(|cpus| *cpus > 0.0)
@@ -44,7 +44,7 @@ fn cpus(service: &mut Service<'_>, reservation: &Node<'_>, limit: &Node<'_>) {
         Patch::Set(limit.map_or(Limit::Unlimited, Limit::Amount));
 }
 
-fn memory(service: &mut Service<'_>, reservation: &Node<'_>, limit: &Node<'_>) {
+fn memory(service: &mut Service<'_>, reservation: &YamlNode<'_>, limit: &YamlNode<'_>) {
     let limit = limit.megabytes();
     let default = limit.map_or(MEM_MB, |max| kept_reservation_mb(service).min(max));
     let reserved = reservation.megabytes().unwrap_or(default);
@@ -65,7 +65,7 @@ fn kept_reservation_mb(service: &Service<'_>) -> u64 {
     stored.map_or(0, |app| app.mem as u64).max(MEM_MB)
 }
 
-fn gpu_count(device: &Node<'_>) -> Option<u32> {
+fn gpu_count(device: &YamlNode<'_>) -> Option<u32> {
     let count = if device.value.is_object() {
         device.get("driver").choice(&["nvidia"]);
         device.ignore(&["options"], "the agent sets up the GPUs");

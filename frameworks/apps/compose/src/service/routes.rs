@@ -18,7 +18,7 @@ use mezzo_apps_model::{PortMapping, Protocol, Route, RouteProtocol};
 use super::Service;
 use crate::RouteRequest;
 use crate::definition::routes_in;
-use crate::node::Node;
+use crate::node::YamlNode;
 use crate::report::EXTENSION;
 
 const SSH_PORT: u16 = 22;
@@ -26,7 +26,7 @@ const HTTP_PORT: u16 = 80;
 const HTTPS_PORT: u16 = 443;
 
 /// A route, and the port in the container to which it leads.
-struct Target {
+struct RouteTarget {
     route: Route,
     port: u16,
     /// True for a stored route whose port the file listed at the last apply.
@@ -35,7 +35,7 @@ struct Target {
 
 /// The reason why a service cannot have a route. The text follows the flag.
 #[derive(Debug, thiserror::Error)]
-enum Refusal {
+enum RouteRefusal {
     #[error(
         "needs a URL, as in --route {0}=https://HOST, because the project has no wildcard domain; an administrator can set it with `mezzo cluster router --domain`"
     )]
@@ -67,7 +67,7 @@ enum Refusal {
 pub(super) fn write(service: &mut Service<'_>, published: &BTreeMap<u16, u16>) {
     match targets(service, published) {
         Ok(targets) => {
-            for Target { route, port, .. } in targets {
+            for RouteTarget { route, port, .. } in targets {
                 let mappings = service.definition.container.port_mappings.get_or_insert_default();
                 let port_index = open_to_routers(mappings, port);
                 service.definition.mezzo.routes.push(Route {
@@ -82,7 +82,7 @@ pub(super) fn write(service: &mut Service<'_>, published: &BTreeMap<u16, u16>) {
 }
 
 /// Returns the routes of a service's `x-mezzo`.
-pub(super) fn declared(service: &Node<'_>) -> Vec<Route> {
+pub(super) fn declared(service: &YamlNode<'_>) -> Vec<Route> {
     let extension = &service.value[EXTENSION];
     [extension, &extension["mezzo"]].into_iter().flat_map(routes_in).collect()
 }
@@ -90,7 +90,7 @@ pub(super) fn declared(service: &Node<'_>) -> Vec<Route> {
 fn targets(
     service: &mut Service<'_>,
     published: &BTreeMap<u16, u16>,
-) -> Result<Vec<Target>, Refusal> {
+) -> Result<Vec<RouteTarget>, RouteRefusal> {
     let name = service.name;
     let project = service.project;
     let routing = &project.options.routing;
@@ -100,12 +100,12 @@ fn targets(
     let mut requests = routing.added.iter().filter(|request| request.service == name).peekable();
     let has_routes = !stored.is_empty() || requests.peek().is_some();
     if has_routes && (service.is_job() || service.uses_host_network()) {
-        return Err(Refusal::Unroutable(name.to_owned()));
+        return Err(RouteRefusal::Unroutable(name.to_owned()));
     }
 
     let mut targets = Vec::new();
     for request in requests {
-        let route = request.address(domain).ok_or_else(|| Refusal::NoUrl(name.to_owned()))?;
+        let route = request.address(domain).ok_or_else(|| RouteRefusal::NoUrl(name.to_owned()))?;
         if !is_in_file(service, request, &route)? {
             let known = stored.extract_if(.., |old| old.route.has_address_of(&route)).collect();
             targets.extend(requested(service, request, route, known, published)?);
@@ -126,12 +126,12 @@ fn targets(
 }
 
 /// Returns the stored routes of `--route` that neither `--route-rm` nor the file replaces.
-fn remembered(service: &Service<'_>) -> Vec<Target> {
+fn remembered(service: &Service<'_>) -> Vec<RouteTarget> {
     let project = service.project;
     let mut targets = Vec::new();
     if let Some(app) = project.deployed.app(&service.definition.id) {
         for route in app.mezzo.routes.iter().filter(|route| route.remembered) {
-            targets.extend(app.port_mappings().get(route.port_index).map(|mapping| Target {
+            targets.extend(app.port_mappings().get(route.port_index).map(|mapping| RouteTarget {
                 route: route.clone(),
                 port: mapping.container_port,
                 was_listed: mapping.name.is_none(),
@@ -168,7 +168,7 @@ fn is_in_file(
     service: &Service<'_>,
     request: &RouteRequest,
     route: &Route,
-) -> Result<bool, Refusal> {
+) -> Result<bool, RouteRefusal> {
     let Some((owner, found)) = find_in_file(service, route) else { return Ok(false) };
     let mappings = service.definition.container.port_mappings.as_deref().unwrap_or_default();
     let port = mappings.get(found.port_index).map(|mapping| mapping.container_port);
@@ -177,18 +177,18 @@ fn is_in_file(
     if owner == service.name && found.protocol == route.protocol && has_port {
         Ok(true)
     } else {
-        Err(Refusal::InFile(found.to_string()))
+        Err(RouteRefusal::InFile(found.to_string()))
     }
 }
 
 /// A stored route keeps its port, because another port may not be meant for the public. So that
 /// port must not have been replaced.
-fn check_ports(service: &Service<'_>, targets: &[Target]) -> Result<(), Refusal> {
+fn check_ports(service: &Service<'_>, targets: &[RouteTarget]) -> Result<(), RouteRefusal> {
     let listed = listed_ports(service);
-    for Target { route, port, was_listed } in targets {
+    for RouteTarget { route, port, was_listed } in targets {
         if *was_listed && !listed.is_empty() && !listed.contains(port) {
             let service = service.name.to_owned();
-            return Err(Refusal::PortIsGone { service, url: route.to_string(), port: *port });
+            return Err(RouteRefusal::PortIsGone { service, url: route.to_string(), port: *port });
         }
     }
     Ok(())
@@ -200,9 +200,9 @@ fn requested(
     service: &mut Service<'_>,
     request: &RouteRequest,
     route: Route,
-    known: Vec<Target>,
+    known: Vec<RouteTarget>,
     published: &BTreeMap<u16, u16>,
-) -> Result<Vec<Target>, Refusal> {
+) -> Result<Vec<RouteTarget>, RouteRefusal> {
     let project = service.project;
     let certificate = &project.options.routing.certificate;
     let may_pass = request.port.is_none()
@@ -216,20 +216,20 @@ fn requested(
     let mut targets = if is_repeated {
         known
     } else if may_pass && let Some(port) = tls_port(service, published) {
-        let target = |protocol, port| Target::new(Route { protocol, ..route.clone() }, port);
+        let target = |protocol, port| RouteTarget::new(Route { protocol, ..route.clone() }, port);
         let plain = published.get(&HTTP_PORT).map(|port| target(RouteProtocol::Http, *port));
         Vec::from_iter(plain.into_iter().chain([target(RouteProtocol::Tls, port)]))
     } else {
         // Settings without a flag stay as they are.
         let route = same.map_or(route, |old| old.route.clone());
         let port = choose_port(service, request, published)?;
-        Vec::from_iter(port.map(|port| Target::new(route, port)))
+        Vec::from_iter(port.map(|port| RouteTarget::new(route, port)))
     };
 
-    for Target { route, .. } in &mut targets {
+    for RouteTarget { route, .. } in &mut targets {
         if route.protocol == RouteProtocol::Tls && (certificate.is_some() || !route.path.is_empty())
         {
-            return Err(Refusal::OwnTls(service.name.to_owned()));
+            return Err(RouteRefusal::OwnTls(service.name.to_owned()));
         }
         if route.protocol.uses_tls() && certificate.is_some() {
             route.certificate.clone_from(certificate);
@@ -256,12 +256,12 @@ fn choose_port(
     service: &mut Service<'_>,
     request: &RouteRequest,
     published: &BTreeMap<u16, u16>,
-) -> Result<Option<u16>, Refusal> {
+) -> Result<Option<u16>, RouteRefusal> {
     let listed = listed_ports(service);
     if let Some(port) = request.port {
         return match published.get(&port) {
             Some(&target) if !listed.contains(&port) => {
-                Err(Refusal::PublishedPort { published: port, target })
+                Err(RouteRefusal::PublishedPort { published: port, target })
             }
             _ => Ok(Some(port)),
         };
@@ -283,7 +283,7 @@ fn choose_port(
     let exposed = images.get(&service.definition.id).into_iter().flatten();
     match exposed.copied().find(fits) {
         Some(port) => Ok(Some(port)),
-        None => Err(Refusal::NoPort(service.name.to_owned())),
+        None => Err(RouteRefusal::NoPort(service.name.to_owned())),
     }
 }
 
@@ -312,9 +312,9 @@ fn open_to_routers(mappings: &mut Vec<PortMapping>, port: u16) -> usize {
     index
 }
 
-impl Target {
-    fn new(route: Route, port: u16) -> Target {
-        Target { route, port, was_listed: false }
+impl RouteTarget {
+    fn new(route: Route, port: u16) -> RouteTarget {
+        RouteTarget { route, port, was_listed: false }
     }
 
     /// A host's URL stands for both routes of a passed host.
@@ -324,7 +324,7 @@ impl Target {
     }
 
     fn describe(&self, service: &str) -> String {
-        let Target { route, port, .. } = self;
+        let RouteTarget { route, port, .. } = self;
         if route.protocol != RouteProtocol::Tls {
             return format!("route: {route} leads to {service}:{port}");
         }

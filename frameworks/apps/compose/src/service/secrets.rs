@@ -7,14 +7,14 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use mezzo_apps_model::{ConfigFile, FileMode, FileOwner, Volume};
+use mezzo_apps_model::{ConfigFile, ContainerVolume, FileMode, FileOwner};
 use mezzo_types::{FileRequest, SECRET_BYTES_MAX, SecretName};
 
 use super::Service;
 use super::copies::LocalCopy;
-use crate::content::{Content, Source};
+use crate::content::{Content, ContentSource};
 use crate::local::{self, Tree};
-use crate::node::Node;
+use crate::node::YamlNode;
 
 /// An item of `secrets` or `configs`.
 struct Reference<'a> {
@@ -45,7 +45,7 @@ pub(super) fn write(service: &mut Service<'_>) {
 impl<'a> Reference<'a> {
     /// A relative target is in `directory`.
     fn read(
-        item: &Node<'_>,
+        item: &YamlNode<'_>,
         section: &'a BTreeMap<String, Content<'a>>,
         directory: &str,
     ) -> Option<Reference<'a>> {
@@ -81,7 +81,7 @@ impl<'a> Reference<'a> {
 }
 
 /// As in Docker, the missing half of an owner is root.
-fn read_owner(item: &Node<'_>) -> Option<FileOwner> {
+fn read_owner(item: &YamlNode<'_>) -> Option<FileOwner> {
     match (item.get("uid").count(), item.get("gid").count()) {
         (None, None) => None,
         (uid, gid) => Some(FileOwner { uid: uid.unwrap_or(0), gid: gid.unwrap_or(0) }),
@@ -92,9 +92,9 @@ fn read_owner(item: &Node<'_>) -> Option<FileOwner> {
 fn secret_name(service: &mut Service<'_>, reference: &Reference<'_>) -> Option<String> {
     let origin = &reference.content.node;
     let value = match reference.content.source(&reference.key, service.project)? {
-        Source::External(name) => return Some(name),
-        Source::Text(text) => text.into_bytes(),
-        Source::File(path) => match local::read(&path) {
+        ContentSource::External(name) => return Some(name),
+        ContentSource::Text(text) => text.into_bytes(),
+        ContentSource::File(path) => match local::read(&path) {
             Ok(value) => {
                 service.output.uploads.insert(path);
                 value
@@ -121,7 +121,7 @@ fn secret_name(service: &mut Service<'_>, reference: &Reference<'_>) -> Option<S
 
 fn mount_secret(service: &mut Service<'_>, key: &str, name: &str, reference: &Reference<'_>) {
     service.definition.add_secret(key, name);
-    service.add_volume(Volume::secret(&reference.target, key));
+    service.add_volume(ContainerVolume::secret(&reference.target, key));
     reference.record_owner(service);
     if let Some(mode) = reference.mode {
         service.definition.mezzo.secret_file_modes.insert(reference.target.clone(), Some(mode));
@@ -133,15 +133,15 @@ fn mount_config(service: &mut Service<'_>, reference: &Reference<'_>) {
     match content.source(key, service.project) {
         None => {}
         // Only the store of secrets holds content outside a definition.
-        Some(Source::External(name)) => {
+        Some(ContentSource::External(name)) => {
             mount_secret(service, &format!("config:{key}"), &name, reference);
         }
-        Some(Source::Text(text)) => {
+        Some(ContentSource::Text(text)) => {
             let file = ConfigFile::new(target.clone(), text.into_bytes());
             service.add_file(ConfigFile { mode: *mode, ..file });
             reference.record_owner(service);
         }
-        Some(Source::File(path)) => copy_config(service, reference, path),
+        Some(ContentSource::File(path)) => copy_config(service, reference, path),
     }
 }
 

@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 
 use mezzo_apps_model::{
-    ExternalVolume, ImageVolumes, Patch, PathId, ProjectMount, UnreachableStrategy, Volume,
-    VolumeMode,
+    ContainerVolume, ExternalVolume, ImageVolumes, Patch, PathId, ProjectMount,
+    UnreachableStrategy, VolumeMode,
 };
 use serde_json::Value;
 
 use super::{Service, paths, ports, volumes_from};
-use crate::mount::{Mount, Source};
-use crate::node::Node;
+use crate::mount::{Mount, MountSource};
+use crate::node::YamlNode;
 use crate::report::{EXTENSION, Report};
 
 /// The key of `x-mezzo` with the paths whose files end with their instance.
@@ -30,27 +30,31 @@ pub(super) fn write(service: &mut Service<'_>) {
         }
 
         match &mount.source {
-            Source::Anonymous if temporary.contains(target) => {
+            MountSource::Anonymous if temporary.contains(target) => {
                 let options = format!("target={target},readonly={is_read_only}");
                 service.parameter("mount", options, origin);
             }
-            Source::Anonymous => anonymous_volume(service, mount, &service.definition.id.clone()),
-            Source::AnonymousOf(owner) if can_share(service, mount, owner) => {
+            MountSource::Anonymous => {
+                anonymous_volume(service, mount, &service.definition.id.clone())
+            }
+            MountSource::AnonymousOf(owner) if can_share(service, mount, owner) => {
                 anonymous_volume(service, mount, owner);
             }
-            Source::AnonymousOf(_) => origin.error(format!(
+            MountSource::AnonymousOf(_) => origin.error(format!(
                 "an anonymous volume cannot be shared with replicas, or if it is temporary; give \
                  the volume at {target} a name"
             )),
-            Source::Named(key) => named_volume(service, mount, key),
-            Source::Path(text) => paths::write(service, mount, text, &mounts),
-            Source::Tmpfs(options) => {
+            MountSource::Named(key) => named_volume(service, mount, key),
+            MountSource::Path(text) => paths::write(service, mount, text, &mounts),
+            MountSource::Tmpfs(options) => {
                 let mode = if *is_read_only { "ro" } else { "rw" };
                 service.parameter("tmpfs", format!("{target}:{mode}{options}"), origin);
             }
-            Source::DockerSocket => docker_socket(service, origin),
-            Source::TimeZone(path) => time_zone(service, mount, path),
-            Source::Device(path) => service.parameter("device", format!("{path}:{target}"), origin),
+            MountSource::DockerSocket => docker_socket(service, origin),
+            MountSource::TimeZone(path) => time_zone(service, mount, path),
+            MountSource::Device(path) => {
+                service.parameter("device", format!("{path}:{target}"), origin)
+            }
         }
     }
 
@@ -59,7 +63,7 @@ pub(super) fn write(service: &mut Service<'_>) {
 }
 
 /// Most services use the socket only for optional features. A proxy finds its routes through it.
-fn docker_socket(service: &Service<'_>, origin: &Node<'_>) {
+fn docker_socket(service: &Service<'_>, origin: &YamlNode<'_>) {
     if ports::publishes(service.node, 80) || ports::publishes(service.node, 443) {
         origin.error(
             "agents have no Docker daemon, so this proxy would route nothing; remove the service, \
@@ -75,15 +79,17 @@ fn docker_socket(service: &Service<'_>, origin: &Node<'_>) {
 
 /// The mount is always read-only, because a service must not change the machine's zone.
 fn time_zone(service: &mut Service<'_>, mount: &Mount<'_>, path: &str) {
-    service.add_volume(Volume::host(&mount.target, path, VolumeMode::Ro));
+    service.add_volume(ContainerVolume::host(&mount.target, path, VolumeMode::Ro));
 }
 
 /// Mounts a volume of the project.
 pub(super) fn add_mount(service: &mut Service<'_>, mount: &Mount<'_>, entry: ProjectMount) {
     if service.is_global() {
         let remedy = match mount.source {
-            Source::Anonymous => "list the path in x-mezzo.temporary",
-            Source::Path(_) => "add :ro to configuration, or mount a path that the agents allow",
+            MountSource::Anonymous => "list the path in x-mezzo.temporary",
+            MountSource::Path(_) => {
+                "add :ro to configuration, or mount a path that the agents allow"
+            }
             _ => "give the volume a driver, or mount a path that the agents allow",
         };
         mount.origin.error(format!("a global service cannot have a volume; {remedy}"));
@@ -93,14 +99,14 @@ pub(super) fn add_mount(service: &mut Service<'_>, mount: &Mount<'_>, entry: Pro
     service.definition.mezzo.volumes.get_or_insert_default().push(entry);
 }
 
-fn temporary_paths(service: &Node<'_>, mounts: &[Mount<'_>]) -> BTreeSet<String> {
+fn temporary_paths(service: &YamlNode<'_>, mounts: &[Mount<'_>]) -> BTreeSet<String> {
     let mut paths = BTreeSet::new();
     for item in service.get(EXTENSION).peek(TEMPORARY).items() {
         let Some(text) = item.text() else { continue };
         let path = text.trim_end_matches('/');
 
         let mut sources = mounts.iter().filter(|mount| mount.target == path);
-        if sources.any(|mount| !matches!(mount.source, Source::Anonymous)) {
+        if sources.any(|mount| !matches!(mount.source, MountSource::Anonymous)) {
             item.error(format!("{path} must be an anonymous volume, or a VOLUME of the image"));
         }
         paths.insert(path.to_owned());
@@ -165,7 +171,7 @@ fn plugin_volume(
         }
     }
 
-    service.add_volume(Volume::external(&mount.target, volume, mount.mode()));
+    service.add_volume(ContainerVolume::external(&mount.target, volume, mount.mode()));
 }
 
 /// Counts the services that write to a volume. All profiles count, so that `--profile` restarts no
@@ -173,7 +179,7 @@ fn plugin_volume(
 fn writers(services: &Value, key: &str) -> usize {
     // The errors of inactive services do not matter.
     let report = &Report::default();
-    let services = Node { value: services, path: String::new(), report }.entries();
+    let services = YamlNode { value: services, path: String::new(), report }.entries();
     let writes = |mount: &Mount<'_>| mount.is_of(key) && !mount.is_read_only;
     services.iter().filter(|(_, node)| Mount::all(node).iter().any(writes)).count()
 }

@@ -6,16 +6,16 @@
 use mezzo_apps_model::PathId;
 
 use super::Service;
-use crate::mount::{Mount, Source};
-use crate::node::Node;
-use crate::project::Project;
+use crate::mount::{Mount, MountSource};
+use crate::node::YamlNode;
+use crate::project::ComposeProject;
 
 /// Adds the mounts of other services, except at the targets that `mounts` already has.
 pub(super) fn add<'a>(service: &Service<'a>, mounts: &mut Vec<Mount<'a>>) {
     let project = service.project;
     let mut seen = vec![service.definition.id.clone()];
     // As in Docker, a later item wins. Each item has a flag for `:ro` in an item that led to it.
-    let items = |node: &Node<'a>, is_read_only| {
+    let items = |node: &YamlNode<'a>, is_read_only| {
         node.get("volumes_from").items().into_iter().map(move |item| (item, is_read_only))
     };
     let mut pending = Vec::from_iter(items(service.node, false));
@@ -32,8 +32,8 @@ pub(super) fn add<'a>(service: &Service<'a>, mounts: &mut Vec<Mount<'a>>) {
         for mut mount in Mount::all(owner) {
             match mount.source {
                 _ if mounts[..earlier].iter().any(|own| own.target == mount.target) => continue,
-                Source::Tmpfs(_) => continue,
-                Source::Anonymous => mount.source = Source::AnonymousOf(id.clone()),
+                MountSource::Tmpfs(_) => continue,
+                MountSource::Anonymous => mount.source = MountSource::AnonymousOf(id.clone()),
                 _ => {}
             }
             mount.is_read_only |= is_read_only;
@@ -44,7 +44,10 @@ pub(super) fn add<'a>(service: &Service<'a>, mounts: &mut Vec<Mount<'a>>) {
 }
 
 /// Returns the service that an item names, and whether the item ends with `:ro`.
-fn read<'a>(project: &'a Project<'a>, item: &Node<'_>) -> Option<(PathId, &'a Node<'a>, bool)> {
+fn read<'a>(
+    project: &'a ComposeProject<'a>,
+    item: &YamlNode<'_>,
+) -> Option<(PathId, &'a YamlNode<'a>, bool)> {
     let text = item.text()?;
     let (name, mode) = text.split_once(':').unwrap_or((&text, "rw"));
     let (Some(owner), "ro" | "rw") = (project.services.get(name), mode) else {

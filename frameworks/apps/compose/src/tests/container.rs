@@ -1,6 +1,6 @@
 //! Resources and the settings of containers.
 
-use mezzo_apps_model::{FileOwner, Limit, Volume, VolumeMode};
+use mezzo_apps_model::{ContainerVolume, FileOwner, Limit, VolumeMode};
 use mezzo_types::ContainerNeed;
 use serde_json::json;
 
@@ -63,6 +63,6 @@ fn time_zone_is_read_only() {
     let document = json!({ "name": "shop", "services": { "a": service } });
     let translation = translate(vec![document], &Options::default());
 
-    let mounted = Volume::host("/etc/localtime", "/etc/localtime", VolumeMode::Ro);
+    let mounted = ContainerVolume::host("/etc/localtime", "/etc/localtime", VolumeMode::Ro);
     assert_eq!(apps(&translation)[0].volumes(), [mounted]);
 }

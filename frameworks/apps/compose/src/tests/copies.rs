@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use mezzo_apps_model::{App, ConfigFile, FILES_MAX, Volume};
+use mezzo_apps_model::{App, ConfigFile, ContainerVolume, FILES_MAX};
 
 use super::{apps, paths, read_in};
 use crate::{ImageEntry, ImageSource, Translation};
@@ -54,7 +54,10 @@ fn large_directory_has_the_files_and_modes_of_a_small_copy() {
     );
     assert_eq!(paths(&translation.messages.warnings), "a.volumes[0] b.volumes[0]");
     for app in apps(&translation) {
-        assert_eq!(app.volumes(), [Volume::image("/srv", "shop-files-site@unbuilt", None)]);
+        assert_eq!(
+            app.volumes(),
+            [ContainerVolume::image("/srv", "shop-files-site@unbuilt", None)]
+        );
     }
 
     symlink("/etc/passwd", site.join("z")).unwrap();
@@ -92,7 +95,7 @@ fn large_file_is_mounted_only_if_it_is_read_only_for_all_users() {
 
     for keys in ["volumes: ['./geo.db:/geo:ro']", "configs: [geo]"] {
         let translation = with(keys);
-        let volume = Volume::image("/geo", "shop-files-geo-db@unbuilt", Some("file"));
+        let volume = ContainerVolume::image("/geo", "shop-files-geo-db@unbuilt", Some("file"));
         assert_eq!(apps(&translation)[0].volumes(), [volume]);
         assert_eq!(entries(&translation), ["file 444"]);
     }

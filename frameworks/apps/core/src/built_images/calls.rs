@@ -82,22 +82,22 @@ impl ImageWork {
 
 /// The running and the waiting calls of one agent. A *chore* is a list or a removal.
 #[derive(Default)]
-struct Queue {
+struct CallQueue {
     running: Vec<ImageWork>,
     additions: Vec<ImageWork>,
     removals: BTreeSet<BuiltImage>,
     needs_list: bool,
 }
 
-impl Queue {
+impl CallQueue {
     fn is_empty(&self) -> bool {
-        let Queue { running, additions, removals, needs_list } = self;
+        let CallQueue { running, additions, removals, needs_list } = self;
         running.is_empty() && additions.is_empty() && removals.is_empty() && !needs_list
     }
 
     /// Starts the additions that wait for no chore, and returns them.
     fn start_additions(&mut self) -> Vec<ImageWork> {
-        let Queue { running, additions, removals, .. } = self;
+        let CallQueue { running, additions, removals, .. } = self;
         let may_start = |addition: &mut ImageWork| {
             let is_blocked = running.iter().any(|other| match other {
                 ImageWork::Remove(image) => addition.concerns(image),
@@ -134,7 +134,7 @@ impl Queue {
 
 #[derive(Default)]
 pub(super) struct Calls {
-    queues: BTreeMap<AgentId, Queue>,
+    queues: BTreeMap<AgentId, CallQueue>,
     /// The additions that the shell has yet to take.
     started: VecDeque<ImageCall>,
     /// The agents that may be ready for a chore.
@@ -200,7 +200,7 @@ impl Calls {
         while self.running_chores < CHORES_MAX {
             // A busy agent is due again when its call ends.
             let agent = self.due.pop_first()?;
-            if let Some(work) = self.queues.get_mut(&agent).and_then(Queue::start_chore) {
+            if let Some(work) = self.queues.get_mut(&agent).and_then(CallQueue::start_chore) {
                 self.running_chores += 1;
                 return Some(ImageCall { agent, work });
             }

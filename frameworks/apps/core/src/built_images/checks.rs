@@ -6,7 +6,7 @@ use std::time::Duration;
 use mezzo_types::{AgentId, Now};
 
 use super::calls::{Calls, ImageAnswer, ImageCall, ImageWork};
-use super::directory::{Change, Directory};
+use super::directory::{AgentChange, AgentDirectory};
 use crate::store::{Snapshot, Store, Table, hashed_name};
 use crate::timers::Timers;
 
@@ -18,7 +18,7 @@ const SETTLING_TIME: Duration = Duration::from_secs(120);
 /// Minimum time between two requests for the master's list of agents.
 const LISTING_PAUSE: Duration = Duration::from_secs(1);
 
-pub(super) struct Checks {
+pub(super) struct HolderChecks {
     /// False until agents may have images. A cluster without builds gets no calls.
     is_active: bool,
     /// The agents whose images have been listed since their last return.
@@ -35,9 +35,9 @@ pub(super) struct Checks {
     next_listing_ns: u64,
 }
 
-impl Checks {
-    pub fn new(now: Now) -> Checks {
-        Checks {
+impl HolderChecks {
+    pub fn new(now: Now) -> HolderChecks {
+        HolderChecks {
             is_active: false,
             checked: BTreeSet::new(),
             known: BTreeSet::new(),
@@ -56,7 +56,7 @@ impl Checks {
     }
 
     /// Begins to list the images of all agents, unless that has begun.
-    pub fn activate(&mut self, now: Now, directory: &Directory) {
+    pub fn activate(&mut self, now: Now, directory: &AgentDirectory) {
         if std::mem::replace(&mut self.is_active, true) {
             return;
         }
@@ -87,7 +87,7 @@ impl Checks {
         }
     }
 
-    pub fn note_change(&mut self, now: Now, change: &Change) {
+    pub fn note_change(&mut self, now: Now, change: &AgentChange) {
         if change.has_returned {
             self.checked.remove(&change.agent);
             self.check_at_once(now, change.agent.clone());
@@ -106,7 +106,7 @@ impl Checks {
     }
 
     /// Forgets the agents that have left the cluster.
-    pub fn forget_gone_agents(&mut self, directory: &Directory, store: &mut Store) {
+    pub fn forget_gone_agents(&mut self, directory: &AgentDirectory, store: &mut Store) {
         for agent in self.known.extract_if(.., |agent| directory.get(agent).is_none()) {
             store.delete(Table::CheckedAgents, hashed_name(&agent));
             self.checked.remove(&agent);
@@ -132,7 +132,7 @@ impl Checks {
     }
 
     /// Starts the lists that are due. An agent that does not answer is checked when it returns.
-    pub fn start_due_lists(&mut self, now: Now, directory: &Directory, calls: &mut Calls) {
+    pub fn start_due_lists(&mut self, now: Now, directory: &AgentDirectory, calls: &mut Calls) {
         while let Some(agent) = self.timers.pop_due(now) {
             if directory.state(&agent).serves() {
                 calls.list(agent);

@@ -21,7 +21,7 @@ const PAUSES: BackoffPolicy =
     BackoffPolicy { initial: Duration::from_secs(5), factor: 2.0, max: Duration::from_secs(300) };
 
 #[derive(Default)]
-struct Failures {
+struct CopyFailures {
     /// The agents that get no further attempt until all other agents have had one.
     agents: BTreeSet<AgentId>,
     backoff: Backoff,
@@ -29,17 +29,17 @@ struct Failures {
 }
 
 #[derive(Default)]
-pub(super) struct Copies {
+pub(super) struct ImageCopies {
     /// The agents that are downloading each image.
     targets: BTreeMap<BuiltImage, BTreeSet<AgentId>>,
     running: usize,
-    failures: BTreeMap<BuiltImage, Failures>,
+    failures: BTreeMap<BuiltImage, CopyFailures>,
     /// The images that lack copies, each with its number of sources, so that the image in the
     /// greatest danger comes first.
     waiting: BTreeSet<(usize, BuiltImage)>,
 }
 
-impl Copies {
+impl ImageCopies {
     pub fn enqueue(&mut self, image: BuiltImage, sources: usize) {
         self.waiting.insert((sources, image));
     }

@@ -12,11 +12,11 @@ use mezzo_proto::v1::master::response::{GetAgents, get_agents};
 use mezzo_toolkit::{AgentProfile, Condition};
 use mezzo_types::AgentId;
 
-use super::records::Holder;
+use super::records::CopyHolder;
 use crate::index;
 
 /// The region and the zone of an agent. The agents without a fault domain form one more domain.
-type Domain = (Option<String>, Option<String>);
+type FailureDomain = (Option<String>, Option<String>);
 
 /// The master's agents, as far as they matter for built images. A change of their tasks or
 /// resources gives an equal value.
@@ -28,7 +28,7 @@ pub(super) struct Agent {
     name: String,
     /// Empty unless the agent is registered.
     addresses: Vec<String>,
-    domain: Domain,
+    domain: FailureDomain,
     /// `None` if the registry has only an old record of an absent agent.
     pub architecture: Option<String>,
     state: HolderState,
@@ -98,18 +98,18 @@ fn state_of(entry: &get_agents::Agent, condition: Option<&Condition>) -> HolderS
 }
 
 /// An agent that differs between two lists.
-pub(super) struct Change {
+pub(super) struct AgentChange {
     pub agent: AgentId,
     /// True if the agent is new, has restarted, or answers again.
     pub has_returned: bool,
 }
 
 #[derive(Default)]
-pub(super) struct Directory {
+pub(super) struct AgentDirectory {
     /// `None` until the first list of this leader.
     listed: Option<ImageAgents>,
     /// The agents that take new copies.
-    active: BTreeMap<Domain, BTreeSet<AgentId>>,
+    active: BTreeMap<FailureDomain, BTreeSet<AgentId>>,
     /// The registered agents.
     by_architecture: BTreeMap<Option<String>, BTreeSet<AgentId>>,
     /// The latest choice. The agents after it are next.
@@ -118,13 +118,13 @@ pub(super) struct Directory {
     disks: BTreeMap<AgentId, u64>,
 }
 
-impl Directory {
+impl AgentDirectory {
     pub fn listed(&self) -> Option<&ImageAgents> {
         self.listed.as_ref()
     }
 
     /// Takes a new list, and returns its differences.
-    pub fn replace(&mut self, listed: ImageAgents) -> Vec<Change> {
+    pub fn replace(&mut self, listed: ImageAgents) -> Vec<AgentChange> {
         let ImageAgents(mut old) = self.listed.take().unwrap_or_default();
         let mut changes = Vec::new();
         for (id, agent) in &listed.0 {
@@ -140,13 +140,13 @@ impl Directory {
             let has_returned = former.is_none_or(|former| {
                 !former.state.serves() || former.registered_at != agent.registered_at
             });
-            changes.push(Change { agent: id.clone(), has_returned });
+            changes.push(AgentChange { agent: id.clone(), has_returned });
         }
 
         for (id, former) in old {
             self.remove_from_indexes(&id, &former);
             self.disks.remove(&id);
-            changes.push(Change { agent: id, has_returned: false });
+            changes.push(AgentChange { agent: id, has_returned: false });
         }
         self.listed = Some(listed);
         changes
@@ -189,9 +189,13 @@ impl Directory {
     }
 
     /// Returns an agent's entry for a record, unless the agent is gone.
-    pub fn holder(&self, id: &AgentId) -> Option<Holder> {
+    pub fn holder(&self, id: &AgentId) -> Option<CopyHolder> {
         let Agent { name, addresses, .. } = self.get(id)?;
-        Some(Holder { agent_id: id.to_string(), name: name.clone(), addresses: addresses.clone() })
+        Some(CopyHolder {
+            agent_id: id.to_string(),
+            name: name.clone(),
+            addresses: addresses.clone(),
+        })
     }
 
     pub fn active_count(&self) -> usize {

@@ -10,7 +10,7 @@ use std::time::Duration;
 use mezzo_builds::{BuiltImage, EXPENDABLE_LEASE};
 use mezzo_types::{AgentId, Now};
 
-use super::records::{Record, Records};
+use super::records::{ImageRecord, ImageRecords};
 use crate::timers::Timers;
 
 /// Time between two lists. Their answers also show which images have given way.
@@ -42,9 +42,9 @@ impl Expendables {
     /// Returns the records in the order in which their images give way.
     pub fn oldest_first<'a>(
         &self,
-        records: &'a Records,
+        records: &'a ImageRecords,
         images: impl Iterator<Item = &'a BuiltImage>,
-    ) -> Vec<&'a Record> {
+    ) -> Vec<&'a ImageRecord> {
         let images = images.filter(|image| self.contains(image));
         let mut found = Vec::from_iter(images.filter_map(|image| records.get(image)));
         found.sort_by_key(|record| record.built_at);
@@ -55,7 +55,7 @@ impl Expendables {
         self.images.iter()
     }
 
-    pub fn set(&mut self, now: Now, record: &Record, is_expendable: bool) {
+    pub fn set(&mut self, now: Now, record: &ImageRecord, is_expendable: bool) {
         if self.contains(&record.image) == is_expendable {
             return;
         }
@@ -111,7 +111,7 @@ impl Expendables {
         None
     }
 
-    pub fn end_call(&mut self, now: Now, agent: AgentId, has_failed: bool, records: &Records) {
+    pub fn end_call(&mut self, now: Now, agent: AgentId, has_failed: bool, records: &ImageRecords) {
         self.calling.remove(&agent);
         if self.outdated.remove(&agent) {
             return self.renew(now, agent);

@@ -23,7 +23,7 @@ const SOURCES_MAX: usize = 8;
 const BLOB_BYTES_MAX: u64 = 1 << 40;
 
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
-pub(super) struct Record {
+pub(super) struct ImageRecord {
     pub image: BuiltImage,
     pub architecture: String,
     /// The digest of each blob, with its size in bytes.
@@ -34,7 +34,7 @@ pub(super) struct Record {
     /// The hashes of the sources that have given this image, oldest first.
     sources: Vec<String>,
     /// The agents with a copy, oldest first.
-    holders: Vec<Holder>,
+    holders: Vec<CopyHolder>,
     pub pinned: bool,
     /// The end of the time for which the image waits for its first app.
     pub expires_at: Option<Timestamp>,
@@ -42,22 +42,22 @@ pub(super) struct Record {
 
 /// An agent with a copy. A new leader can launch tasks before it has the list of agents.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
-pub(super) struct Holder {
+pub(super) struct CopyHolder {
     pub agent_id: String,
     pub name: String,
     pub addresses: Vec<String>,
 }
 
-impl Holder {
+impl CopyHolder {
     pub fn agent(&self) -> AgentId {
         AgentId::from(self.agent_id.as_str())
     }
 }
 
-impl Record {
+impl ImageRecord {
     /// Returns a record without holders.
-    pub fn new(stored: StoredImage, built_at: Timestamp) -> Record {
-        Record {
+    pub fn new(stored: StoredImage, built_at: Timestamp) -> ImageRecord {
+        ImageRecord {
             image: stored.image,
             architecture: stored.architecture,
             blobs: stored.blobs.into_iter().collect(),
@@ -78,12 +78,12 @@ impl Record {
         self.sources.iter().any(|source| source == hash)
     }
 
-    pub fn holders(&self) -> &[Holder] {
+    pub fn holders(&self) -> &[CopyHolder] {
         &self.holders
     }
 
     pub fn agents(&self) -> impl Iterator<Item = AgentId> {
-        self.holders.iter().map(Holder::agent)
+        self.holders.iter().map(CopyHolder::agent)
     }
 
     pub fn has_holder(&self, agent: &AgentId) -> bool {
@@ -91,7 +91,7 @@ impl Record {
     }
 
     /// Adds a holder, or replaces its name and addresses.
-    pub fn set_holder(&mut self, holder: Holder) {
+    pub fn set_holder(&mut self, holder: CopyHolder) {
         match self.holders.iter_mut().find(|known| known.agent_id == holder.agent_id) {
             Some(known) => *known = holder,
             None => self.holders.push(holder),
@@ -129,8 +129,8 @@ struct SharedBlob {
     images: usize,
 }
 
-pub(super) struct Records {
-    by_image: BTreeMap<BuiltImage, Record>,
+pub(super) struct ImageRecords {
+    by_image: BTreeMap<BuiltImage, ImageRecord>,
     /// The images by their role and name.
     by_name: BTreeMap<(String, String), BTreeSet<BuiltImage>>,
     by_agent: BTreeMap<AgentId, BTreeSet<BuiltImage>>,
@@ -140,9 +140,9 @@ pub(super) struct Records {
     counts: Budget<String>,
 }
 
-impl Records {
-    pub fn new() -> Records {
-        Records {
+impl ImageRecords {
+    pub fn new() -> ImageRecords {
+        ImageRecords {
             by_image: BTreeMap::new(),
             by_name: BTreeMap::new(),
             by_agent: BTreeMap::new(),
@@ -157,30 +157,30 @@ impl Records {
     }
 
     pub fn restore(&mut self, snapshot: &mut Snapshot, store: &mut Store) {
-        for record in snapshot.read::<Record>(Table::Images) {
+        for record in snapshot.read::<ImageRecord>(Table::Images) {
             store.assign(Table::Images, hashed_name(&record.image), tenant_of(&record));
             self.insert(record);
         }
     }
 
-    pub fn get(&self, image: &BuiltImage) -> Option<&Record> {
+    pub fn get(&self, image: &BuiltImage) -> Option<&ImageRecord> {
         self.by_image.get(image)
     }
 
-    pub fn require(&self, image: &BuiltImage) -> Result<&Record, ImageError> {
+    pub fn require(&self, image: &BuiltImage) -> Result<&ImageRecord, ImageError> {
         self.get(image).ok_or_else(|| ImageError::Unknown(image.clone()))
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = &Record> {
+    pub fn iter(&self) -> impl Iterator<Item = &ImageRecord> {
         self.by_image.values()
     }
 
-    pub fn of_name(&self, role: &str, name: &str) -> impl Iterator<Item = &Record> + use<'_> {
+    pub fn of_name(&self, role: &str, name: &str) -> impl Iterator<Item = &ImageRecord> + use<'_> {
         let images = self.by_name.get(&(role.to_owned(), name.to_owned()));
         images.into_iter().flatten().filter_map(|image| self.get(image))
     }
 
-    pub fn of_role(&self, role: &str) -> impl Iterator<Item = &Record> {
+    pub fn of_role(&self, role: &str) -> impl Iterator<Item = &ImageRecord> {
         let names = self.by_name.range((role.to_owned(), String::new())..);
         let images = names.take_while(move |((own, _), _)| own == role).flat_map(|(_, set)| set);
         images.filter_map(|image| self.get(image))
@@ -203,12 +203,12 @@ impl Records {
     }
 
     /// Returns the size of the blobs that only these images have, and that `new` does not need.
-    pub fn own_bytes(&self, records: &[&Record], new: Option<&Record>) -> u64 {
+    pub fn own_bytes(&self, records: &[&ImageRecord], new: Option<&ImageRecord>) -> u64 {
         let mut counts: BTreeMap<BlobKey, usize> = BTreeMap::new();
         for (key, _) in records.iter().flat_map(|record| record.charged_blobs()) {
             *counts.entry(key).or_default() += 1;
         }
-        for (key, _) in new.into_iter().flat_map(Record::keyed_blobs) {
+        for (key, _) in new.into_iter().flat_map(ImageRecord::keyed_blobs) {
             counts.remove(&key);
         }
 
@@ -217,7 +217,7 @@ impl Records {
     }
 
     /// Checks that the role has room for the blobs of a record that it does not have yet.
-    pub fn check_bytes(&self, record: &Record) -> Result<(), ImageError> {
+    pub fn check_bytes(&self, record: &ImageRecord) -> Result<(), ImageError> {
         let added = record.keyed_blobs().filter(|(key, _)| !self.blobs.contains_key(key));
         let added_bytes: usize = added.map(|(_, bytes)| bytes).sum();
         if added_bytes == 0 || self.bytes.fits(&record.team(), added_bytes) {
@@ -229,7 +229,7 @@ impl Records {
     }
 
     /// Checks that the role has room for the record itself.
-    pub fn check_count(&self, record: &Record, store: &Store) -> Result<(), ImageError> {
+    pub fn check_count(&self, record: &ImageRecord, store: &Store) -> Result<(), ImageError> {
         if self.by_image.contains_key(&record.image) {
             return Ok(());
         }
@@ -240,7 +240,7 @@ impl Records {
         room.map_err(ImageError::StoreFull)
     }
 
-    pub fn put(&mut self, record: Record, store: &mut Store) {
+    pub fn put(&mut self, record: ImageRecord, store: &mut Store) {
         let name = hashed_name(&record.image);
         store.put(Table::Images, &name, &record);
         store.assign(Table::Images, &name, tenant_of(&record));
@@ -250,7 +250,12 @@ impl Records {
     }
 
     /// Changes a record if it exists, and stores it if it then differs.
-    pub fn edit(&mut self, image: &BuiltImage, store: &mut Store, edit: impl FnOnce(&mut Record)) {
+    pub fn edit(
+        &mut self,
+        image: &BuiltImage,
+        store: &mut Store,
+        edit: impl FnOnce(&mut ImageRecord),
+    ) {
         let Some(known) = self.get(image) else { return };
         let mut record = known.clone();
         edit(&mut record);
@@ -269,13 +274,13 @@ impl Records {
         });
     }
 
-    pub fn remove(&mut self, image: &BuiltImage, store: &mut Store) -> Option<Record> {
+    pub fn remove(&mut self, image: &BuiltImage, store: &mut Store) -> Option<ImageRecord> {
         let record = self.take(image)?;
         store.delete(Table::Images, hashed_name(image));
         Some(record)
     }
 
-    fn insert(&mut self, record: Record) {
+    fn insert(&mut self, record: ImageRecord) {
         let image = &record.image;
         self.by_name.entry(name_of(image)).or_default().insert(image.clone());
         for agent in record.agents() {
@@ -295,7 +300,7 @@ impl Records {
         self.by_image.insert(image.clone(), record);
     }
 
-    fn take(&mut self, image: &BuiltImage) -> Option<Record> {
+    fn take(&mut self, image: &BuiltImage) -> Option<ImageRecord> {
         let record = self.by_image.remove(image)?;
         index::remove(&mut self.by_name, &name_of(image), image);
         for agent in record.agents() {
@@ -320,6 +325,6 @@ fn name_of(image: &BuiltImage) -> (String, String) {
     (image.role().to_owned(), image.name().to_owned())
 }
 
-fn tenant_of(record: &Record) -> PathId {
+fn tenant_of(record: &ImageRecord) -> PathId {
     tenant::of_role(record.image.role())
 }

@@ -13,10 +13,10 @@ use mezzo_proto::v1;
 use mezzo_toolkit::{AgentProfile, Mismatch};
 use mezzo_types::{AgentId, top_level_role};
 
-use super::copies::Copies;
-use super::directory::Directory;
+use super::copies::ImageCopies;
+use super::directory::AgentDirectory;
 use super::expendables::Expendables;
-use super::records::{Holder, Record, Records};
+use super::records::{CopyHolder, ImageRecord, ImageRecords};
 use super::uses::{Use, Uses};
 use super::{COPIES, COPIES_MIN, ImageAgents, ImageError};
 
@@ -26,10 +26,10 @@ const LOOKUP_MARGIN: Duration = Duration::from_secs(1800);
 
 #[derive(Clone, Copy)]
 pub(crate) struct ImageView<'a> {
-    pub(super) records: &'a Records,
+    pub(super) records: &'a ImageRecords,
     pub(super) uses: &'a Uses,
-    pub(super) directory: &'a Directory,
-    pub(super) copies: &'a Copies,
+    pub(super) directory: &'a AgentDirectory,
+    pub(super) copies: &'a ImageCopies,
     pub(super) expendables: &'a Expendables,
     pub(super) short: &'a BTreeSet<BuiltImage>,
 }
@@ -87,7 +87,7 @@ impl<'a> ImageView<'a> {
     }
 
     /// Returns the expendable images of the top-level role of `role`, oldest first.
-    pub(super) fn expendable_of(self, role: &str) -> Vec<&'a Record> {
+    pub(super) fn expendable_of(self, role: &str) -> Vec<&'a ImageRecord> {
         let team = top_level_role(role);
         let images = self.expendables.iter().filter(|image| top_level_role(image.role()) == team);
         self.expendables.oldest_first(self.records, images)
@@ -104,12 +104,12 @@ impl<'a> ImageView<'a> {
         homes: &[&AgentId],
     ) -> ImageLookup {
         let SourceQuery { role, name, source_hash, .. } = query;
-        let stays = |record: &Record| {
+        let stays = |record: &ImageRecord| {
             let has_time = record.expires_at.is_some_and(|end| end.since(time) >= LOOKUP_MARGIN);
             let is_kept = has_time || record.pinned || self.uses.contains(&record.image);
             is_kept && !self.expendables.contains(&record.image)
         };
-        let is_deployed = |record: &Record| {
+        let is_deployed = |record: &ImageRecord| {
             deployed.into_iter().flat_map(App::built_images).any(|image| image == record.image)
         };
 
@@ -117,7 +117,7 @@ impl<'a> ImageView<'a> {
         let is_stranded =
             !homes.is_empty() && homes.iter().all(|home| !self.directory.state(home).serves());
         let suits =
-            |record: &Record| self.is_served(record) || (is_stranded && is_deployed(record));
+            |record: &ImageRecord| self.is_served(record) || (is_stranded && is_deployed(record));
 
         let found =
             self.records.of_name(role, name).filter(|record| record.has_source(source_hash));
@@ -131,7 +131,7 @@ impl<'a> ImageView<'a> {
         }
     }
 
-    fn last_builder<'r>(self, records: impl Iterator<Item = &'r Record>) -> Option<String> {
+    fn last_builder<'r>(self, records: impl Iterator<Item = &'r ImageRecord>) -> Option<String> {
         let builds = records.filter_map(|record| Some((record.built_at, record.task.as_ref()?)));
         let builds = builds.filter(|(_, task)| {
             self.directory.state(&task.agent_id.as_str().into()) == HolderState::Active
@@ -139,7 +139,7 @@ impl<'a> ImageView<'a> {
         builds.max().map(|(_, task)| task.agent_id.clone())
     }
 
-    pub(super) fn describe(self, record: &Record) -> KeptImage {
+    pub(super) fn describe(self, record: &ImageRecord) -> KeptImage {
         let image = &record.image;
         let state = self.state(record);
         let copy_error = self.copies.lasting_error(image).map(str::to_owned);
@@ -163,9 +163,9 @@ impl<'a> ImageView<'a> {
 
     // Copies
 
-    fn holders(self, record: &Record) -> Vec<ImageHolder> {
+    fn holders(self, record: &ImageRecord) -> Vec<ImageHolder> {
         let holders = record.holders().iter().map(|holder| {
-            let Holder { agent_id, name, addresses } = holder.clone();
+            let CopyHolder { agent_id, name, addresses } = holder.clone();
             ImageHolder { agent_id, name, addresses, state: self.directory.state(&holder.agent()) }
         });
         let mut holders = Vec::from_iter(holders);
@@ -174,7 +174,7 @@ impl<'a> ImageView<'a> {
     }
 
     fn holder_names(self, image: &BuiltImage) -> Vec<String> {
-        let holders = self.records.get(image).into_iter().flat_map(Record::holders);
+        let holders = self.records.get(image).into_iter().flat_map(ImageRecord::holders);
         holders.map(|holder| holder.name.clone()).collect()
     }
 
@@ -184,11 +184,11 @@ impl<'a> ImageView<'a> {
         holder_addresses(&holders.unwrap_or_default())
     }
 
-    pub(super) fn count_holders(self, record: &Record, state: HolderState) -> usize {
+    pub(super) fn count_holders(self, record: &ImageRecord, state: HolderState) -> usize {
         record.agents().filter(|agent| self.directory.state(agent) == state).count()
     }
 
-    pub(super) fn is_served(self, record: &Record) -> bool {
+    pub(super) fn is_served(self, record: &ImageRecord) -> bool {
         record.agents().any(|agent| self.directory.state(&agent).serves())
     }
 
@@ -201,7 +201,7 @@ impl<'a> ImageView<'a> {
         self.directory.active_count().min(self.full_copies(image))
     }
 
-    fn state(self, record: &Record) -> ImageState {
+    fn state(self, record: &ImageRecord) -> ImageState {
         if !self.is_served(record) {
             ImageState::Lost
         } else if self.count_holders(record, HolderState::Active)
@@ -214,11 +214,15 @@ impl<'a> ImageView<'a> {
     }
 
     /// Returns the holders of the latest other image of the same name. They have most of the blobs.
-    pub(super) fn holders_of_predecessor(self, record: &Record) -> Vec<AgentId> {
+    pub(super) fn holders_of_predecessor(self, record: &ImageRecord) -> Vec<AgentId> {
         let image = &record.image;
         let namesakes = self.records.of_name(image.role(), image.name());
         let others = namesakes.filter(|other| other.image != *image);
-        others.max_by_key(|other| other.built_at).into_iter().flat_map(Record::agents).collect()
+        others
+            .max_by_key(|other| other.built_at)
+            .into_iter()
+            .flat_map(ImageRecord::agents)
+            .collect()
     }
 
     /// Returns the answer to the client of a build, or `None` while a copy may still change it.

@@ -56,7 +56,7 @@ pub enum DomainError {
 }
 
 #[derive(Serialize, Deserialize)]
-struct Record {
+struct DomainRecord {
     name: String,
     role: String,
 }
@@ -74,8 +74,8 @@ pub(crate) struct Domains {
 
 impl Domains {
     pub fn restore(snapshot: &mut Snapshot, wildcard: Option<String>) -> Domains {
-        let records = snapshot.read::<Record>(Table::Domains).into_iter();
-        let roles = records.map(|Record { name, role }| (name, role)).collect();
+        let records = snapshot.read::<DomainRecord>(Table::Domains).into_iter();
+        let roles = records.map(|DomainRecord { name, role }| (name, role)).collect();
         Domains { roles, wildcard, masters: BTreeSet::new() }
     }
 
@@ -111,7 +111,11 @@ impl Domains {
         // The store would ignore the write if the previous record is unreadable.
         store.discard(&Table::Domains.key(&name));
         if let Some(role) = self.roles.get(&name) {
-            store.put(Table::Domains, &name, &Record { name: name.clone(), role: role.clone() });
+            store.put(
+                Table::Domains,
+                &name,
+                &DomainRecord { name: name.clone(), role: role.clone() },
+            );
         }
     }
 

@@ -16,7 +16,7 @@ const BYTES_MAX: usize = 32 << 10;
 const VERSIONS_MIN: usize = 5;
 
 #[derive(Default)]
-pub(super) struct History {
+pub(super) struct VersionHistory {
     /// Definitions by version, as JSON, which is several times smaller than an [`App`]. `None`
     /// marks a removal of the app.
     definitions: BTreeMap<Timestamp, Option<Box<[u8]>>>,
@@ -24,7 +24,7 @@ pub(super) struct History {
     built_images: BTreeSet<(Timestamp, BuiltImage)>,
 }
 
-impl History {
+impl VersionHistory {
     pub fn insert(&mut self, version: Timestamp, app: Option<&App>) {
         self.definitions.insert(version, app.map(|app| encode(app).into()));
         for image in app.into_iter().flat_map(App::built_images) {

@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 pub use self::claims::Claim;
 pub(crate) use self::error::RouteError;
 use self::ledger::Ledger;
-pub(crate) use self::review::{NewApps, Verdict};
+pub(crate) use self::review::{NewApps, RouteVerdict};
 use self::switches::Switches;
 pub(crate) use self::switches::covers;
 use super::Address;
@@ -117,8 +117,8 @@ impl Routes {
 
     /// Returns the accepted routes that must keep serving HTTP. The apps that share a route switch
     /// together.
-    fn find_switching(&self, now: Timestamp, verdicts: &[Verdict<'_>]) -> BTreeSet<RouteKey> {
-        let switching = verdicts.iter().filter(|Verdict { app, route, refusal, .. }| {
+    fn find_switching(&self, now: Timestamp, verdicts: &[RouteVerdict<'_>]) -> BTreeSet<RouteKey> {
+        let switching = verdicts.iter().filter(|RouteVerdict { app, route, refusal, .. }| {
             refusal.is_none()
                 && self.switches.is_needed(now, &app.id, route, self.of_host(&route.host))
         });
@@ -352,7 +352,7 @@ impl Catalog {
 
         let mut records = BTreeMap::new();
         let labeled = verdicts.into_iter().filter(|verdict| verdict.index.is_none());
-        for Verdict { app, route, refusal, .. } in labeled {
+        for RouteVerdict { app, route, refusal, .. } in labeled {
             let record = records.entry(&app.id).or_insert_with(|| LabelRecord {
                 app: app.id.clone(),
                 version: app.version,

@@ -13,7 +13,7 @@ use crate::{Catalog, Config, Error, Plan, tenant};
 /// few apps.
 pub(super) const DIVIDED_PORTS_MIN: usize = 64;
 
-pub(crate) struct Usage {
+pub(crate) struct PortUsage {
     range: RangeInclusive<u16>,
     /// Number of ports from `range` by tenant.
     ports: Shares<PathId>,
@@ -23,14 +23,14 @@ pub(crate) struct Usage {
     role_bytes: usize,
 }
 
-impl Usage {
-    pub fn new(config: &Config) -> Usage {
+impl PortUsage {
+    pub fn new(config: &Config) -> PortUsage {
         let range = config.service_ports.clone();
         let ports = Shares::new(range.len().max(DIVIDED_PORTS_MIN));
         // The framework always has the default role.
         let mut roles = Budget::default();
         roles.take(&config.default_role, 1);
-        Usage { range, ports, roles, role_bytes: role_bytes(&config.default_role) }
+        PortUsage { range, ports, roles, role_bytes: role_bytes(&config.default_role) }
     }
 
     pub fn add(&mut self, app: &App) {

@@ -9,7 +9,7 @@ use mezzo_journal::{Kind, Note, Subject, SubjectKind};
 use super::{failures, subject_of};
 use crate::context::Context;
 use crate::plan::ReleasePlan;
-use crate::projects::{Projects, Record};
+use crate::projects::{Projects, ReleaseRecord};
 use crate::{Catalog, Plan, Transition};
 
 /// Number of apps that the entry of a numbered release names.
@@ -72,7 +72,7 @@ pub(crate) fn record_deployment(plan: &Plan, projects: &Projects, cx: &mut Conte
 }
 
 /// Records the end of a numbered release. A failure and a return have their own entries.
-pub(crate) fn record_outcome(record: &Record, catalog: &Catalog, cx: &mut Context) {
+pub(crate) fn record_outcome(record: &ReleaseRecord, catalog: &Catalog, cx: &mut Context) {
     let outcome = match record.release.outcome {
         Outcome::Succeeded if record.is_partial() => "succeeded, but not all apps have returned",
         Outcome::Succeeded => "succeeded",
@@ -83,7 +83,12 @@ pub(crate) fn record_outcome(record: &Record, catalog: &Catalog, cx: &mut Contex
     cx.journal.record(cx.now, Note::new(project_of(record, catalog), Kind::Release, summary));
 }
 
-fn release_note(record: &Record, message: &str, mut apps: Vec<String>, catalog: &Catalog) -> Note {
+fn release_note(
+    record: &ReleaseRecord,
+    message: &str,
+    mut apps: Vec<String>,
+    catalog: &Catalog,
+) -> Note {
     let Release { number, returns_to, .. } = record.release;
     let (kind, verb) = match returns_to {
         Some(0) => (Kind::Rollback, "returns to the state before release 1".to_owned()),
@@ -101,8 +106,8 @@ fn release_note(record: &Record, message: &str, mut apps: Vec<String>, catalog: 
 }
 
 /// A project has the role of its apps.
-fn project_of(record: &Record, catalog: &Catalog) -> Subject {
-    let Record { project, release, .. } = record;
+fn project_of(record: &ReleaseRecord, catalog: &Catalog) -> Subject {
+    let ReleaseRecord { project, release, .. } = record;
     let changed =
         release.apps.keys().find_map(|id| Some(catalog.last_definition(id)?.role.clone()));
     let role = changed.or_else(|| Some(catalog.apps(project).next()?.role.clone()));

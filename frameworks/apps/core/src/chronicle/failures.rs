@@ -6,7 +6,7 @@ use mezzo_journal::{Health, Kind, Note, Outages};
 
 use super::subject_of;
 use crate::context::Context;
-use crate::projects::Record;
+use crate::projects::ReleaseRecord;
 use crate::workload::{RunNews, Workload};
 
 /// A problem that an app can have beside its outage.
@@ -120,7 +120,7 @@ pub(crate) fn report_outage(workload: &Workload, kind: Kind, state: &str, cx: &m
 /// Records that an app has failed its deployment, which may belong to a numbered release.
 pub(crate) fn report_release(
     workload: &Workload,
-    release: Option<&Record>,
+    release: Option<&ReleaseRecord>,
     cause: &str,
     has_failed_task: bool,
     cx: &mut Context,

@@ -20,7 +20,7 @@ use mezzo_types::Now;
 use crate::context::Context;
 use crate::quota::CHECK_INTERVAL;
 use crate::store::encode;
-use crate::trial::{Verdict, WaiterTrial};
+use crate::trial::{WaitVerdict, WaiterTrial};
 
 /// Time for which the gang gives way to a task that keeps waiting. The master may first have to
 /// take the freed resources back from an idle framework.
@@ -37,7 +37,7 @@ const VERDICT_LIFETIME: Duration = Duration::from_secs(25);
 
 /// The cause of a wait. A task whose origin has changed is a new task, and gets a turn at once.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Origin {
+pub(crate) enum WaitOrigin {
     /// An app or a job, with the numbers of its missing and its present tasks.
     Workload {
         id: PathId,
@@ -62,7 +62,7 @@ struct Waiter {
 #[derive(Default)]
 pub(super) struct Waiters {
     /// The tasks by their origins and encodings.
-    entries: BTreeMap<(Origin, Vec<u8>), Waiter>,
+    entries: BTreeMap<(WaitOrigin, Vec<u8>), Waiter>,
     /// The last answer of the service scheduler.
     service_tasks: Vec<WaitingTask>,
     /// The time at which the next question to the service scheduler is due.
@@ -75,7 +75,7 @@ impl Waiters {
     }
 
     /// Replaces the scheduler's own tasks, and asks for the facts that are out of date.
-    pub fn update(&mut self, own: Vec<(Origin, WaitingTask)>, cx: &mut Context) {
+    pub fn update(&mut self, own: Vec<(WaitOrigin, WaitingTask)>, cx: &mut Context) {
         let now = cx.now;
         if now.reached(self.services_due_ns) {
             self.services_due_ns = now.plus(CHECK_INTERVAL);
@@ -83,7 +83,7 @@ impl Waiters {
         }
 
         let mut former = std::mem::take(&mut self.entries);
-        let services = self.service_tasks.iter().map(|task| (Origin::Service, task.clone()));
+        let services = self.service_tasks.iter().map(|task| (WaitOrigin::Service, task.clone()));
         for (origin, task) in own.into_iter().chain(services) {
             let key = (origin, encode(&task));
             let known = former.remove(&key);
@@ -99,12 +99,12 @@ impl Waiters {
     pub fn judge(&mut self, now: Now, mut trial: WaiterTrial) {
         for waiter in self.entries.values_mut() {
             match trial.judge(&waiter.task) {
-                Verdict::Unaffected if !is_on(Bug::GangYieldsToAll) => {
+                WaitVerdict::Unaffected if !is_on(Bug::GangYieldsToAll) => {
                     waiter.deferred_until_ns = now.plus(VERDICT_LIFETIME);
                 }
-                Verdict::Blocked => waiter.deferred_until_ns = now.mono_ns,
+                WaitVerdict::Blocked => waiter.deferred_until_ns = now.mono_ns,
                 // Most such tasks start before their time is up.
-                Verdict::Unaffected | Verdict::Unexplained => {}
+                WaitVerdict::Unaffected | WaitVerdict::Unexplained => {}
             }
         }
     }

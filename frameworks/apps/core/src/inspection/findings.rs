@@ -11,7 +11,7 @@ const TEXT_CHARS_MAX: usize = 120;
 
 /// The reason why the volumes of an app do not count as unchanged.
 #[derive(Clone, Debug, thiserror::Error)]
-pub(super) enum Obstacle {
+pub(super) enum InspectionObstacle {
     #[error("changed since it started: {0}")]
     Changes(String),
     #[error("the agent cannot tell what has changed, because {0}")]
@@ -30,31 +30,31 @@ pub(super) enum Obstacle {
     NoStop,
 }
 
-impl Obstacle {
+impl InspectionObstacle {
     /// Returns `None` if the agent has found the volumes unchanged.
-    pub(super) fn of(changes: &VolumeChanges) -> Option<Obstacle> {
+    pub(super) fn of(changes: &VolumeChanges) -> Option<InspectionObstacle> {
         let VolumeChanges { paths, has_more, doubt, .. } = changes;
         if paths.is_empty() {
-            return (!doubt.is_empty()).then(|| Obstacle::Doubt(printable(doubt)));
+            return (!doubt.is_empty()).then(|| InspectionObstacle::Doubt(printable(doubt)));
         }
 
         let list = Vec::from_iter(paths.iter().take(PATHS_MAX).map(|path| printable(path)));
         let rest = if *has_more || paths.len() > PATHS_MAX { " and more" } else { "" };
-        Some(Obstacle::Changes(list.join(", ") + rest))
+        Some(InspectionObstacle::Changes(list.join(", ") + rest))
     }
 }
 
 /// The apps whose volumes are unchanged, and the reasons against other apps. Without an inspection,
 /// both are empty.
 #[derive(Default)]
-pub(crate) struct Findings {
+pub(crate) struct InspectionFindings {
     unchanged: BTreeSet<PathId>,
     reasons: BTreeMap<PathId, String>,
 }
 
-impl Findings {
+impl InspectionFindings {
     /// Adds an app, with the obstacle of that app or of an app that shares its volumes.
-    pub(super) fn insert(&mut self, id: &PathId, obstacle: Option<(&PathId, &Obstacle)>) {
+    pub(super) fn insert(&mut self, id: &PathId, obstacle: Option<(&PathId, &InspectionObstacle)>) {
         let Some((origin, obstacle)) = obstacle else {
             self.unchanged.insert(id.clone());
             return;

@@ -7,21 +7,21 @@ use std::time::Duration;
 use mezzo_apps_model::{App, PathId, Timestamp};
 use mezzo_types::AgentId;
 
-use super::Obstacle;
+use super::InspectionObstacle;
 use crate::Instance;
 use crate::context::Context;
 use crate::workload::{Workload, min_healthy_in_update};
 use crate::workloads::Workloads;
 
-pub(crate) struct Writer {
+pub(crate) struct InspectedWriter {
     newest: Arc<App>,
     /// The release before the change, if the app had a release that worked.
     earlier: Option<Arc<App>>,
 }
 
-impl Writer {
+impl InspectedWriter {
     /// Returns `None` if the app has no data, or has only the code of `earlier`.
-    pub fn of(workload: &Workload, earlier: Option<Arc<App>>) -> Option<Writer> {
+    pub fn of(workload: &Workload, earlier: Option<Arc<App>>) -> Option<InspectedWriter> {
         // An app that cannot return with its project returns to its stable release.
         let stable = workload.releases().stable();
         let earlier = earlier.map(|earlier| match stable {
@@ -33,7 +33,7 @@ impl Writer {
             app.has_data() && earlier.as_ref().is_none_or(|earlier| !app.same_code(earlier))
         };
         let has_new_code = !workload.is_removed() && workload.releases().launchable().any(is_new);
-        has_new_code.then(|| Writer { newest: workload.app().clone(), earlier })
+        has_new_code.then(|| InspectedWriter { newest: workload.app().clone(), earlier })
     }
 
     /// Returns whether a workload still has the inspected release.
@@ -41,7 +41,7 @@ impl Writer {
         !workload.is_removed() && workload.app().config_version() == self.newest.config_version()
     }
 
-    pub(super) fn shares_volume_with(&self, other: &Writer) -> bool {
+    pub(super) fn shares_volume_with(&self, other: &InspectedWriter) -> bool {
         self.releases()
             .any(|own| other.releases().any(|app| own.volume_written_with(app).is_some()))
     }
@@ -50,15 +50,19 @@ impl Writer {
     pub(super) fn tasks(
         &self,
         workloads: &Workloads,
-    ) -> Result<BTreeMap<AgentId, Vec<String>>, Obstacle> {
-        let workload = workloads.get(&self.newest.id).ok_or(Obstacle::UnknownTasks)?;
+    ) -> Result<BTreeMap<AgentId, Vec<String>>, InspectionObstacle> {
+        let workload = workloads.get(&self.newest.id).ok_or(InspectionObstacle::UnknownTasks)?;
         if workload.instances().any(|instance| instance.is_foreign) {
-            return Err(Obstacle::UnknownTasks);
+            return Err(InspectionObstacle::UnknownTasks);
         }
 
         let tasks = workload.releases().watched.after(self.since());
         let is_unmanaged = self.newest.has_unmanaged_data();
-        tasks.ok_or(if is_unmanaged { Obstacle::Unmanaged } else { Obstacle::UnknownTasks })
+        tasks.ok_or(if is_unmanaged {
+            InspectionObstacle::Unmanaged
+        } else {
+            InspectionObstacle::UnknownTasks
+        })
     }
 
     /// Returns an app that has changed together with an earlier attempt of this app, and shares a
@@ -66,7 +70,7 @@ impl Writer {
     /// before this app's first task, for example in a migration.
     pub(super) fn unexamined_partner(
         &self,
-        writers: &BTreeMap<PathId, Writer>,
+        writers: &BTreeMap<PathId, InspectedWriter>,
         workloads: &Workloads,
     ) -> Option<PathId> {
         let app = &self.newest;

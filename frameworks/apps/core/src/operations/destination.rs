@@ -15,7 +15,7 @@ use self::instance_volumes::InstanceVolumes;
 use self::project_copies::ProjectCopies;
 use super::data::{Data, check_agent_of};
 use super::selector::Selector;
-use super::wait::{Wait, no_offer_phrase};
+use super::wait::{OperationWait, no_offer_phrase};
 use super::{OperationError, Parts, View};
 use crate::context::Context;
 use crate::kept_volumes::KeptReservation;
@@ -124,12 +124,12 @@ impl Destination {
     }
 
     /// Returns `None` once the volumes and the room for their apps are reserved.
-    pub fn wait(&self, data: &Data, cx: &Context) -> Option<Wait> {
+    pub fn wait(&self, data: &Data, cx: &Context) -> Option<OperationWait> {
         let cause = |host: Option<&str>| {
             self.rejections.summary().unwrap_or_else(|| no_offer_phrase(host, &self.role))
         };
         let Some(agent) = &self.agent else {
-            return Some(Wait::Place(match &self.choice {
+            return Some(OperationWait::Place(match &self.choice {
                 Choice::Named(name) => cause(Some(name)),
                 Choice::Only(only) => cause(Some(only.name())),
                 Choice::Except(_) | Choice::Any => cause(None),
@@ -142,7 +142,7 @@ impl Destination {
         };
         let host = agent.name();
         (!is_reserved)
-            .then(|| Wait::Reservation { host: host.to_owned(), cause: cause(Some(host)) })
+            .then(|| OperationWait::Reservation { host: host.to_owned(), cause: cause(Some(host)) })
     }
 
     /// Returns the demand for the search for an agent. It never preempts, because only offers show
@@ -278,7 +278,7 @@ impl Destination {
             return Ok(());
         }
 
-        if let Some(obstacle) = Wait::for_agent(agent, view.cx) {
+        if let Some(obstacle) = OperationWait::for_agent(agent, view.cx) {
             return Err(OperationError::Unavailable(obstacle.to_string()));
         }
 

@@ -3,7 +3,9 @@
 use std::mem::discriminant;
 use std::time::Duration;
 
-use mezzo_apps_model::backup::{self, ClientCopy, DataSet, OperationKind, Phase, StepTask};
+use mezzo_apps_model::backup::{
+    self, ClientCopy, DataSet, OperationKind, OperationPhase, StepTask,
+};
 use mezzo_apps_model::{PathId, Timestamp};
 use mezzo_backups::SnapshotId;
 use mezzo_instances::Standing;
@@ -11,9 +13,9 @@ use mezzo_proto::v1::TaskStatus;
 use mezzo_types::{AgentId, TaskId};
 use serde::{Deserialize, Serialize};
 
-use super::step_run::{StepResult, StepRun, Verdict};
+use super::step_run::{StepResult, StepRun, StepVerdict};
 use super::storages::Storages;
-use super::wait::{AGENT_LIMIT, Wait};
+use super::wait::{AGENT_LIMIT, OperationWait};
 use super::work::Work;
 use super::{OperationError, Parts, View};
 use crate::chronicle::operations as chronicle;
@@ -30,7 +32,7 @@ const TASK_PREFIX: &str = "operation-";
 const LAUNCH_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Serialize, Deserialize)]
-pub(super) struct Operation {
+pub(super) struct RunningOperation {
     /// Also the id of the snapshot that the operation makes.
     id: SnapshotId,
     /// The position among the operations of the set's owner.
@@ -38,7 +40,7 @@ pub(super) struct Operation {
     set: DataSet,
     author: Option<String>,
     work: Work,
-    phase: Phase,
+    phase: OperationPhase,
     started_at: Timestamp,
     ended_at: Option<Timestamp>,
     error: Option<String>,
@@ -50,7 +52,7 @@ pub(super) struct Operation {
     last_task: Option<StepTask>,
     /// The present wait, and its start in monotonic nanoseconds.
     #[serde(skip)]
-    wait: Option<(Wait, u64)>,
+    wait: Option<(OperationWait, u64)>,
     /// True while the engine counts the operation as a waiter for offers.
     #[serde(skip)]
     awaits_offers: bool,
@@ -61,21 +63,21 @@ pub(super) struct Operation {
     stored: Vec<u8>,
 }
 
-impl Operation {
+impl RunningOperation {
     pub fn new(
         sequence: u64,
         set: DataSet,
         work: Work,
         author: Option<&str>,
         cx: &mut Context,
-    ) -> Operation {
-        Operation {
+    ) -> RunningOperation {
+        RunningOperation {
             id: SnapshotId::from_random(cx.ids.next_u64()),
             sequence,
             set,
             author: author.map(str::to_owned),
             work,
-            phase: Phase::Queued,
+            phase: OperationPhase::Queued,
             started_at: cx.time(),
             ended_at: None,
             error: None,
@@ -111,7 +113,7 @@ impl Operation {
         &self.work
     }
 
-    pub fn phase(&self) -> Phase {
+    pub fn phase(&self) -> OperationPhase {
         self.phase
     }
 
@@ -135,7 +137,7 @@ impl Operation {
 
     /// Returns whether the operation has failed, and an instance that it has stopped is still down.
     pub fn leaves_apps_down(&self, view: View) -> bool {
-        self.phase == Phase::Failed
+        self.phase == OperationPhase::Failed
             && matches!(&self.work, Work::Set(work) if work.leaves_apps_down(view))
     }
 
@@ -151,7 +153,7 @@ impl Operation {
 
     /// Acts on the changes since the last call. A queued operation begins if it `has_turn`.
     pub fn review(&mut self, has_turn: bool, storages: &mut Storages, parts: &mut Parts) {
-        let is_queued = self.phase == Phase::Queued;
+        let is_queued = self.phase == OperationPhase::Queued;
         if is_queued && !has_turn && !self.stored.is_empty() {
             return;
         }
@@ -165,7 +167,7 @@ impl Operation {
         }
 
         // A failure can lead to the phase `Starting`, which needs its own review.
-        while self.phase != Phase::Queued
+        while self.phase != OperationPhase::Queued
             && let Err(error) = self.advance(storages, parts)
         {
             self.fail(&error, parts);
@@ -209,13 +211,13 @@ impl Operation {
         Ok(())
     }
 
-    fn wait_for_steps(&self, cx: &Context) -> Option<Wait> {
+    fn wait_for_steps(&self, cx: &Context) -> Option<OperationWait> {
         let waits = self.steps.iter().map(|step| step.wait(&self.set.role, cx));
-        waits.min_by_key(Wait::is_work)
+        waits.min_by_key(OperationWait::is_work)
     }
 
     /// Fails if a wait has lasted too long. The time without a master does not count.
-    fn time_wait(&mut self, wait: Wait, cx: &mut Context) -> Result<(), Error> {
+    fn time_wait(&mut self, wait: OperationWait, cx: &mut Context) -> Result<(), Error> {
         let since_ns = match &self.wait {
             Some((old, since_ns)) if discriminant(old) == discriminant(&wait) => *since_ns,
             _ => cx.now.mono_ns,
@@ -233,7 +235,7 @@ impl Operation {
                 return Err(OperationError::TimedOut { limit, wait: wait.to_string() }.into());
             }
 
-            if matches!(wait, Wait::Launch(_)) {
+            if matches!(wait, OperationWait::Launch(_)) {
                 delay = delay.min(LAUNCH_CHECK_INTERVAL);
             }
             cx.ensure_timer(Timer::Operations(self.set.owner.clone()), delay);
@@ -277,13 +279,13 @@ impl Operation {
         let next = phases.iter().position(|phase| *phase == self.phase).map_or(0, |own| own + 1);
 
         match phases.get(next) {
-            _ if self.error.is_some() => self.enter(Phase::Failed, cx),
+            _ if self.error.is_some() => self.enter(OperationPhase::Failed, cx),
             Some(phase) => self.enter(*phase, cx),
-            None => self.enter(Phase::Succeeded, cx),
+            None => self.enter(OperationPhase::Succeeded, cx),
         }
     }
 
-    fn enter(&mut self, phase: Phase, cx: &mut Context) {
+    fn enter(&mut self, phase: OperationPhase, cx: &mut Context) {
         for mut step in self.steps.drain(..) {
             step.kill(cx);
             self.leftovers.push(step);
@@ -313,14 +315,17 @@ impl Operation {
     pub fn fail(&mut self, error: &Error, parts: &mut Parts) {
         let mut reason = error.to_string();
         let mut awaits_start = false;
-        if self.phase == Phase::Starting {
+        if self.phase == OperationPhase::Starting {
             reason = format!("the {} is complete, and stays in effect; {reason}", self.kind());
         } else if let Work::Set(work) = &mut self.work {
             awaits_start = work.abort(self.phase, error, parts);
         }
 
         self.error.get_or_insert(reason);
-        self.enter(if awaits_start { Phase::Starting } else { Phase::Failed }, parts.cx);
+        self.enter(
+            if awaits_start { OperationPhase::Starting } else { OperationPhase::Failed },
+            parts.cx,
+        );
     }
 
     /// Fails at once if the remaining phases need an agent that has left the cluster.
@@ -340,7 +345,7 @@ impl Operation {
             work.distrust(parts);
         }
         self.error = Some(OperationError::MastersRestored.to_string());
-        self.enter(Phase::Failed, parts.cx);
+        self.enter(OperationPhase::Failed, parts.cx);
     }
 
     /// Stops waiting for killed tasks whose agents do not answer. Such a task is killed when it
@@ -434,10 +439,10 @@ impl Operation {
 
         let (standing, verdict) = step.update(status);
         match verdict {
-            Verdict::Open => {}
-            Verdict::Repeat => parts.cx.engine.demands.revive(&self.set.role),
-            Verdict::Failed(error) => self.fail(&error.into(), parts),
-            Verdict::Succeeded(result) => {
+            StepVerdict::Open => {}
+            StepVerdict::Repeat => parts.cx.engine.demands.revive(&self.set.role),
+            StepVerdict::Failed(error) => self.fail(&error.into(), parts),
+            StepVerdict::Succeeded(result) => {
                 let completed = self.complete_steps(result, storages, parts);
                 self.fail_on(completed, parts);
             }
@@ -465,7 +470,7 @@ impl Operation {
 
     /// Notes that the client is ready for the stop of the set, or still copies.
     pub fn continue_copy(&mut self) -> Result<(), OperationError> {
-        if let (Work::Set(work), Phase::Stopping) = (&mut self.work, self.phase) {
+        if let (Work::Set(work), OperationPhase::Stopping) = (&mut self.work, self.phase) {
             work.note_client();
             return Ok(());
         }
@@ -496,11 +501,13 @@ impl Operation {
 
     fn client_copy(&self) -> Option<ClientCopy> {
         match (&self.work, &self.steps[..], &self.wait) {
-            (Work::Set(work), [source, target], Some((Wait::Client, _))) => Some(ClientCopy {
-                source: source.task()?,
-                target: target.task()?,
-                paths: work.paths(),
-            }),
+            (Work::Set(work), [source, target], Some((OperationWait::Client, _))) => {
+                Some(ClientCopy {
+                    source: source.task()?,
+                    target: target.task()?,
+                    paths: work.paths(),
+                })
+            }
             _ => None,
         }
     }
@@ -521,7 +528,7 @@ impl Operation {
             from: None,
             to: None,
             task: self.last_task.clone(),
-            waiting: wait.map(Wait::to_string),
+            waiting: wait.map(OperationWait::to_string),
             copy: self.client_copy(),
             error: self.error.clone(),
             backup: None,

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use mezzo_apps_model::backup::{
-    DataSet, ForgetBackups, InspectBackups, OperationKind, Phase, RoleStorage, StartBackup,
-    StartMove, StartRestore,
+    DataSet, ForgetBackups, InspectBackups, OperationKind, OperationPhase, RoleStorage,
+    StartBackup, StartMove, StartRestore,
 };
 use mezzo_apps_model::{BackupPolicy, PathId, VolumeKey};
 use mezzo_backups::{Action, Keep, Kind, Repository};
@@ -44,11 +44,11 @@ pub enum OperationRequest {
 
 /// The operations of a valid request.
 pub struct OperationPlan {
-    pub(super) orders: Vec<Order>,
+    pub(super) orders: Vec<PlannedOperation>,
 }
 
 /// One operation of a plan.
-pub(super) struct Order {
+pub(super) struct PlannedOperation {
     pub set: DataSet,
     pub work: Work,
     /// The id of the existing operation that already does this work.
@@ -63,7 +63,7 @@ impl OperationPlan {
 
     /// Returns the apps whose tasks the new operations end.
     pub fn stopped_apps(&self) -> impl Iterator<Item = &PathId> {
-        let stopping = self.orders.iter().filter(|Order { work, joins, .. }| {
+        let stopping = self.orders.iter().filter(|PlannedOperation { work, joins, .. }| {
             joins.is_none() && (work.interrupts_apps() || work.kind() == OperationKind::Restore)
         });
         stopping.flat_map(|order| &order.set.apps)
@@ -97,7 +97,7 @@ impl Planner<'_> {
         Ok(OperationPlan { orders })
     }
 
-    fn check_storage(&self, storage: RoleStorage) -> Result<Order, OperationError> {
+    fn check_storage(&self, storage: RoleStorage) -> Result<PlannedOperation, OperationError> {
         validate_role(&storage.role)?;
         storage.storage.validate()?;
 
@@ -105,7 +105,7 @@ impl Planner<'_> {
         self.access(PathId::root(), access)
     }
 
-    fn inspect(&self, request: InspectBackups) -> Result<Order, OperationError> {
+    fn inspect(&self, request: InspectBackups) -> Result<PlannedOperation, OperationError> {
         let InspectBackups { role, repository, definitions_of } = request;
         let storage = self.operations.storages.require(&role)?.clone();
 
@@ -113,7 +113,7 @@ impl Planner<'_> {
         self.access(PathId::root(), Access { storage, repository, action })
     }
 
-    fn forget(&self, request: ForgetBackups) -> Result<Order, OperationError> {
+    fn forget(&self, request: ForgetBackups) -> Result<PlannedOperation, OperationError> {
         let ForgetBackups { role, repository, ids } = request;
         let storage = self.operations.storages.require(&role)?.clone();
 
@@ -127,7 +127,7 @@ impl Planner<'_> {
         }
     }
 
-    fn access(&self, owner: PathId, access: Access) -> Result<Order, OperationError> {
+    fn access(&self, owner: PathId, access: Access) -> Result<PlannedOperation, OperationError> {
         let role = access.storage.role.clone();
         let of_team = self.operations.running().filter(|other| {
             other.set().volumes.is_empty()
@@ -138,10 +138,10 @@ impl Planner<'_> {
         }
 
         let set = DataSet { owner, of_project: true, role, ..DataSet::default() };
-        Ok(Order { set, work: Work::Access(access), joins: None })
+        Ok(PlannedOperation { set, work: Work::Access(access), joins: None })
     }
 
-    fn back_up(&self, id: &PathId, request: &StartBackup) -> Result<Vec<Order>, Error> {
+    fn back_up(&self, id: &PathId, request: &StartBackup) -> Result<Vec<PlannedOperation>, Error> {
         self.check_rivals(id, request.volume.as_deref(), None)?;
 
         let mut orders = Vec::new();
@@ -164,7 +164,7 @@ impl Planner<'_> {
         selector: Selector,
         data: &Data,
         settings: BackupSettings,
-    ) -> Result<Order, Error> {
+    ) -> Result<PlannedOperation, Error> {
         let set = data.describe(&selector);
         self.operations.storages.require(&set.role)?;
         self.check_source(&selector, data)?;
@@ -172,12 +172,12 @@ impl Planner<'_> {
         self.order(set, Purpose::Backup(settings), selector)
     }
 
-    fn restore(&self, id: &PathId, request: &StartRestore) -> Result<Vec<Order>, Error> {
+    fn restore(&self, id: &PathId, request: &StartRestore) -> Result<Vec<PlannedOperation>, Error> {
         if !(1..=SNAPSHOTS_MAX).contains(&request.snapshots.len()) {
             return Err(OperationError::SnapshotCount(request.snapshots.len()).into());
         }
 
-        let mut orders: Vec<Order> = Vec::new();
+        let mut orders: Vec<PlannedOperation> = Vec::new();
         for snapshot in &request.snapshots {
             let (restoration, selector, set) = Restoration::plan(id, request, snapshot, self.view)?;
             self.operations.storages.require(&set.role)?;
@@ -196,7 +196,7 @@ impl Planner<'_> {
 
     /// Refuses to restore several replicas of a running app. They would switch one after the other,
     /// and each could copy the newer data from the remaining replicas.
-    fn check_replicas(&self, orders: &[Order]) -> Result<(), OperationError> {
+    fn check_replicas(&self, orders: &[PlannedOperation]) -> Result<(), OperationError> {
         let ordered = orders.iter().map(|order| (&order.set, &order.work));
         let earlier = self.operations.running().map(|other| (other.set(), other.work()));
 
@@ -219,7 +219,7 @@ impl Planner<'_> {
         Ok(())
     }
 
-    fn move_sets(&self, id: &PathId, request: &StartMove) -> Result<Vec<Order>, Error> {
+    fn move_sets(&self, id: &PathId, request: &StartMove) -> Result<Vec<PlannedOperation>, Error> {
         let StartMove { volume, from, to } = request;
         let is_on = |data: &Data, name: &str| data.home().is_some_and(|home| is_named(home, name));
 
@@ -307,24 +307,29 @@ impl Planner<'_> {
     }
 
     /// Allows a set one further operation of each kind. A repeated request joins that operation.
-    fn order(&self, set: DataSet, purpose: Purpose, selector: Selector) -> Result<Order, Error> {
+    fn order(
+        &self,
+        set: DataSet,
+        purpose: Purpose,
+        selector: Selector,
+    ) -> Result<PlannedOperation, Error> {
         let mut joins = None;
         for other in self.operations.working_on(&selector) {
             let is_same = match (other.work().purpose(), &purpose) {
                 // The data of a backup that has begun may be older than the request.
                 (Some(Purpose::Backup(theirs)), Purpose::Backup(own))
-                    if other.phase() == Phase::Queued && theirs.kind == own.kind =>
+                    if other.phase() == OperationPhase::Queued && theirs.kind == own.kind =>
                 {
                     theirs.mode == own.mode
                 }
                 (Some(Purpose::Move(theirs)), Purpose::Move(own))
-                    if other.phase() != Phase::Starting =>
+                    if other.phase() != OperationPhase::Starting =>
                 {
                     // Two clients must not copy into one volume.
                     other.work().storage().is_some() && (own.is_none() || own == theirs)
                 }
                 (Some(Purpose::Restore(_)), Purpose::Restore(_))
-                    if other.phase() != Phase::Starting =>
+                    if other.phase() != OperationPhase::Starting =>
                 {
                     false
                 }
@@ -339,7 +344,11 @@ impl Planner<'_> {
         }
 
         let storage = self.operations.storages.get(&set.role).cloned();
-        Ok(Order { set, work: Work::Set(SetWork::new(purpose, selector, storage)), joins })
+        Ok(PlannedOperation {
+            set,
+            work: Work::Set(SetWork::new(purpose, selector, storage)),
+            joins,
+        })
     }
 }
 

@@ -121,15 +121,15 @@ impl Schedules {
 }
 
 /// The backups of a set, as the histories of its volumes show them.
-pub(super) struct Record {
+pub(super) struct BackupRecord {
     histories: Vec<VolumeHistory>,
     time: Timestamp,
 }
 
-impl Record {
-    pub fn of(data: &Data, time: Timestamp, cx: &Context) -> Record {
+impl BackupRecord {
+    pub fn of(data: &Data, time: Timestamp, cx: &Context) -> BackupRecord {
         let histories = data.volumes.iter().map(|volume| cx.histories.get(&volume.id));
-        Record { histories: histories.collect(), time }
+        BackupRecord { histories: histories.collect(), time }
     }
 
     /// Returns the oldest of the volumes' last backups; `None` if a volume has no backup.
@@ -204,11 +204,11 @@ mod tests {
 
     #[test]
     fn missed_times_result_in_one_late_backup() {
-        let missed = Record { histories: vec![backed_up("02T02:31")], time: at("05T12:00") };
+        let missed = BackupRecord { histories: vec![backed_up("02T02:31")], time: at("05T12:00") };
         assert_eq!(missed.next_time(&nightly()), Some(at("03T02:30")));
         assert!(missed.is_overdue(&nightly(), missed.time));
 
-        let late = Record { histories: vec![backed_up("05T12:00")], time: at("05T12:01") };
+        let late = BackupRecord { histories: vec![backed_up("05T12:00")], time: at("05T12:01") };
         assert_eq!(late.next_time(&nightly()), Some(at("06T02:30")));
         assert!(!late.is_overdue(&nightly(), late.time));
     }
@@ -218,7 +218,7 @@ mod tests {
         for (may_retry, next) in [(true, "03T02:46"), (false, "04T02:30")] {
             let last_failure = Some(FailedBackup { time: at("03T02:31"), reason: String::new() });
             let history = VolumeHistory { last_failure, may_retry, ..backed_up("02T02:31") };
-            let record = Record { histories: vec![history], time: at("03T02:32") };
+            let record = BackupRecord { histories: vec![history], time: at("03T02:32") };
 
             assert_eq!(record.next_time(&nightly()), Some(at(next)));
         }
@@ -227,12 +227,12 @@ mod tests {
     #[test]
     fn set_with_a_new_volume_has_no_last_backup() {
         let histories = vec![backed_up("02T02:31"), VolumeHistory::default()];
-        assert_eq!(Record { histories, time: at("02T12:00") }.last_backup(), None);
+        assert_eq!(BackupRecord { histories, time: at("02T12:00") }.last_backup(), None);
     }
 
     #[test]
     fn backup_from_a_wrong_clock_delays_no_backup() {
-        let record = Record { histories: vec![backed_up("30T02:31")], time: at("02T12:00") };
+        let record = BackupRecord { histories: vec![backed_up("30T02:31")], time: at("02T12:00") };
         assert_eq!(record.next_time(&nightly()), Some(at("02T02:30")));
     }
 }

@@ -7,7 +7,7 @@ use mezzo_toolkit::Placement;
 use serde::{Deserialize, Serialize};
 
 use super::View;
-use crate::instance::VolumeState;
+use crate::instance::VolumeCreation;
 use crate::sets::Placements;
 use crate::sets::requests::check_holds;
 use crate::workload::Workload;
@@ -78,7 +78,7 @@ impl Selector {
         }
 
         let owners = workload.instances().filter(|instance| {
-            keeps_volumes(instance) && instance.volume_state > VolumeState::Requested
+            keeps_volumes(instance) && instance.volume_state > VolumeCreation::Requested
         });
         owners.map(|own| Selector::Instance { app: own.id.app.clone(), index: own.index }).collect()
     }

@@ -14,7 +14,7 @@
 use std::sync::Arc;
 
 use mezzo_apps_model::backup::{
-    Backup, DataSet, FailedBackup, Operation, OperationKind, Phase, RoleStorage,
+    Backup, DataSet, FailedBackup, Operation, OperationKind, OperationPhase, RoleStorage,
 };
 use mezzo_apps_model::{BackupMode, Seconds, Timestamp};
 use mezzo_backups::{
@@ -33,10 +33,10 @@ use super::saved_definitions::SavedDefinitions;
 use super::selector::Selector;
 use super::standstill::Standstill;
 use super::step_run::StepResult;
-use super::stop_checks::{Outcome, StopChecks};
+use super::stop_checks::{StopCheckOutcome, StopChecks};
 use super::storages::Storages;
 use super::task_spec::TaskSpec;
-use super::wait::Wait;
+use super::wait::OperationWait;
 use super::{OperationError, Parts, View};
 use crate::context::Context;
 use crate::offer::Offer;
@@ -63,7 +63,7 @@ pub(super) struct BackupSettings {
 
 /// The volumes that a backup or a move reads.
 #[derive(Serialize, Deserialize)]
-struct Source {
+struct SourceVolumes {
     agent: AgentProfile,
     ids: Vec<VolumeId>,
 }
@@ -76,7 +76,7 @@ pub(super) struct SetWork {
     storage: Option<RoleStorage>,
     /// In the order of the ids of the source and of the destination.
     volumes: Vec<Volume>,
-    source: Option<Source>,
+    source: Option<SourceVolumes>,
     /// `None` again after the switch.
     destination: Option<Destination>,
     standstill: Standstill,
@@ -146,8 +146,8 @@ impl SetWork {
     }
 
     /// Returns the phases that follow [`begin`](Self::begin).
-    pub fn phases(&self) -> &'static [Phase] {
-        use Phase::{
+    pub fn phases(&self) -> &'static [OperationPhase] {
+        use OperationPhase::{
             Committing, Copying, Prefilling, Reserving, Restoring, Snapshotting, Starting,
             Stopping, Uploading,
         };
@@ -231,7 +231,7 @@ impl SetWork {
         let home = data.home().ok_or(OperationError::Changed)?;
         *set = data.describe(&self.selector);
         self.volumes = data.volumes.iter().map(|volume| volume.describe(parts.cx)).collect();
-        self.source = Some(Source { agent: home.clone(), ids: data.ids() });
+        self.source = Some(SourceVolumes { agent: home.clone(), ids: data.ids() });
 
         if let Purpose::Move(to) = &self.purpose {
             let choice = choice_for_move(to.as_deref(), &data, &self.selector, parts.cx)?;
@@ -258,12 +258,14 @@ impl SetWork {
     }
 
     /// Returns the agent of each task that a phase needs.
-    pub fn sites(&self, phase: Phase) -> Vec<AgentProfile> {
+    pub fn sites(&self, phase: OperationPhase) -> Vec<AgentProfile> {
         let [source, target] = self.agents();
         let sites = match phase {
-            Phase::Uploading | Phase::Snapshotting | Phase::Committing => [source, None],
-            Phase::Prefilling | Phase::Restoring => [target, None],
-            Phase::Copying => [source, target],
+            OperationPhase::Uploading
+            | OperationPhase::Snapshotting
+            | OperationPhase::Committing => [source, None],
+            OperationPhase::Prefilling | OperationPhase::Restoring => [target, None],
+            OperationPhase::Copying => [source, target],
             _ => [None, None],
         };
         sites.into_iter().flatten().cloned().collect()
@@ -280,10 +282,11 @@ impl SetWork {
         &self,
         id: &SnapshotId,
         set: &DataSet,
-        (phase, site): (Phase, usize),
+        (phase, site): (OperationPhase, usize),
         view: View,
     ) -> Option<TaskSpec> {
-        let is_target = site > 0 || matches!(phase, Phase::Prefilling | Phase::Restoring);
+        let is_target =
+            site > 0 || matches!(phase, OperationPhase::Prefilling | OperationPhase::Restoring);
         let ids = if is_target {
             self.destination.as_ref()?.ids(view.cx)?
         } else {
@@ -301,31 +304,39 @@ impl SetWork {
             TaskSpec::step(storage, repository, self.action(id, set, phase, view.cx)?, ids);
         spec.is_standstill = self.standstill.is_in_effect();
 
-        if let (Phase::Snapshotting, Purpose::Backup(settings)) = (phase, &self.purpose)
+        if let (OperationPhase::Snapshotting, Purpose::Backup(settings)) = (phase, &self.purpose)
             && (settings.mode == BackupMode::Pause || self.pause_reason.is_some())
         {
             spec.pause = Some(settings.max_pause.0);
         }
-        if phase == Phase::Committing {
+        if phase == OperationPhase::Committing {
             spec.definitions = SavedDefinitions::of(set, view).to_json();
         }
         Some(spec)
     }
 
-    fn action(&self, id: &SnapshotId, set: &DataSet, phase: Phase, cx: &Context) -> Option<Action> {
+    fn action(
+        &self,
+        id: &SnapshotId,
+        set: &DataSet,
+        phase: OperationPhase,
+        cx: &Context,
+    ) -> Option<Action> {
         let id = id.clone();
         let volumes = self.volumes.clone();
         let upload = self.upload.clone();
 
         Some(match (phase, &self.purpose) {
-            (Phase::Uploading, _) => Action::Upload { id, volumes },
-            (Phase::Prefilling, _) => Action::Prefill { volumes, upload },
-            (Phase::Snapshotting, _) => Action::Snapshot { id, volumes, upload },
-            (Phase::Restoring, Purpose::Restore(restoration)) => {
+            (OperationPhase::Uploading, _) => Action::Upload { id, volumes },
+            (OperationPhase::Prefilling, _) => Action::Prefill { volumes, upload },
+            (OperationPhase::Snapshotting, _) => Action::Snapshot { id, volumes, upload },
+            (OperationPhase::Restoring, Purpose::Restore(restoration)) => {
                 Action::Restore { id: restoration.snapshot.id.clone(), volumes, prefill: None }
             }
-            (Phase::Restoring, _) => Action::Restore { id, volumes, prefill: Some(upload) },
-            (Phase::Committing, purpose) => {
+            (OperationPhase::Restoring, _) => {
+                Action::Restore { id, volumes, prefill: Some(upload) }
+            }
+            (OperationPhase::Committing, purpose) => {
                 let (kind, keep) = match purpose {
                     Purpose::Backup(settings) => (settings.kind, Some(settings.keep)),
                     _ => (Kind::Move, None),
@@ -348,8 +359,12 @@ impl SetWork {
     }
 
     /// Does the work of a phase that needs no task. Returns `None` if that work is done.
-    pub fn review(&mut self, phase: Phase, parts: &mut Parts) -> Result<Option<Wait>, Error> {
-        if phase == Phase::Starting {
+    pub fn review(
+        &mut self,
+        phase: OperationPhase,
+        parts: &mut Parts,
+    ) -> Result<Option<OperationWait>, Error> {
+        if phase == OperationPhase::Starting {
             return Ok(self.standstill.wait_for_start(parts.view()));
         }
 
@@ -360,10 +375,10 @@ impl SetWork {
         }
 
         match phase {
-            Phase::Reserving => Ok(self.wait_for_destination(&data, parts.cx)),
-            Phase::Stopping if is_on(Bug::SwitchesWithoutStop) => Ok(None),
-            Phase::Stopping => self.stop(&data, parts),
-            Phase::Snapshotting => {
+            OperationPhase::Reserving => Ok(self.wait_for_destination(&data, parts.cx)),
+            OperationPhase::Stopping if is_on(Bug::SwitchesWithoutStop) => Ok(None),
+            OperationPhase::Stopping => self.stop(&data, parts),
+            OperationPhase::Snapshotting => {
                 self.snapshot_time.get_or_insert(parts.cx.time());
                 Ok(None)
             }
@@ -372,13 +387,13 @@ impl SetWork {
     }
 
     /// Checks that no other request has taken the operation's volumes.
-    fn verify(&self, phase: Phase, data: &Data, view: View) -> Result<(), Error> {
+    fn verify(&self, phase: OperationPhase, data: &Data, view: View) -> Result<(), Error> {
         self.selector.check_holds(view)?;
 
         let has_source = self.source.as_ref().is_none_or(|source| source.ids == data.ids());
-        let has_destination = phase == Phase::Reserving
+        let has_destination = phase == OperationPhase::Reserving
             || self.destination.as_ref().is_none_or(|new| new.ids(view.cx).is_some());
-        let has_intruder = phase != Phase::Stopping
+        let has_intruder = phase != OperationPhase::Stopping
             && self.standstill.is_in_effect()
             && !self.selector.tasks(view).is_empty();
 
@@ -388,7 +403,7 @@ impl SetWork {
         Err(OperationError::Changed.into())
     }
 
-    fn wait_for_destination(&self, data: &Data, cx: &Context) -> Option<Wait> {
+    fn wait_for_destination(&self, data: &Data, cx: &Context) -> Option<OperationWait> {
         self.destination.as_ref()?.wait(data, cx)
     }
 
@@ -410,7 +425,7 @@ impl SetWork {
     }
 
     /// Stops the set, unless that would be in vain, or the apps could not start again.
-    fn stop(&mut self, data: &Data, parts: &mut Parts) -> Result<Option<Wait>, Error> {
+    fn stop(&mut self, data: &Data, parts: &mut Parts) -> Result<Option<OperationWait>, Error> {
         // Any other wait makes the client's sign and the agent's answers stale.
         let has_client = std::mem::take(&mut self.has_client);
         let mut checks = std::mem::take(&mut self.checks);
@@ -418,12 +433,12 @@ impl SetWork {
         let tasks = self.selector.tasks(view);
         if let Some(silent) = tasks.iter().find(|user| user.is_suspect() || user.is_out_of_touch())
         {
-            return Ok(Some(Wait::Silent(silent.agent.name().to_owned())));
+            return Ok(Some(OperationWait::Silent(silent.agent.name().to_owned())));
         }
 
         if !self.standstill.has_begun() {
             let obstacle =
-                self.agents().iter().find_map(|agent| Wait::for_agent((*agent)?, view.cx));
+                self.agents().iter().find_map(|agent| OperationWait::for_agent((*agent)?, view.cx));
             if let Some(wait) = obstacle.or_else(|| self.wait_for_destination(data, view.cx)) {
                 return Ok(Some(wait));
             }
@@ -438,10 +453,10 @@ impl SetWork {
             if self.kind() != OperationKind::Restore
                 && let Some(job) = tasks.iter().find(|user| user.app.mezzo.job.is_some())
             {
-                return Ok(Some(Wait::Job(job.id.app.clone())));
+                return Ok(Some(OperationWait::Job(job.id.app.clone())));
             }
             if self.storage.is_none() && !has_client {
-                return Ok(Some(Wait::ClientArrival));
+                return Ok(Some(OperationWait::ClientArrival));
             }
 
             // Only a restore should repair an instance that was down before.
@@ -456,14 +471,14 @@ impl SetWork {
             let apps = Vec::from_iter(services.map(|user| Arc::clone(&user.app)));
             let home = self.next_home().ok_or(OperationError::Changed)?;
             match checks.review(&apps, home, self.kind(), self.is_scheduled(), parts.cx)? {
-                Outcome::Allowed => {}
-                Outcome::Unanswered => {
-                    let wait = Wait::Consent(home.name().to_owned());
+                StopCheckOutcome::Allowed => {}
+                StopCheckOutcome::Unanswered => {
+                    let wait = OperationWait::Consent(home.name().to_owned());
                     self.has_client = has_client;
                     self.checks = checks;
                     return Ok(Some(wait));
                 }
-                Outcome::LosesFiles(loss) => {
+                StopCheckOutcome::LosesFiles(loss) => {
                     self.pause_reason =
                         Some(format!("the apps were paused instead of stopped, because {loss}"));
                     return Ok(None);
@@ -479,7 +494,7 @@ impl SetWork {
     }
 
     /// Returns the demands for the new volumes; `None` if the phase needs no offers for them.
-    pub fn demands(&self, phase: Phase, view: View) -> Option<Vec<scheduler::Demand>> {
+    pub fn demands(&self, phase: OperationPhase, view: View) -> Option<Vec<scheduler::Demand>> {
         let destination = self.destination.as_ref()?;
         if !self.is_reserving(phase) {
             return None;
@@ -487,11 +502,12 @@ impl SetWork {
         Some(Vec::from_iter(destination.statement(&Data::of(&self.selector, view))))
     }
 
-    fn is_reserving(&self, phase: Phase) -> bool {
-        phase == Phase::Reserving || (phase == Phase::Stopping && !self.standstill.has_begun())
+    fn is_reserving(&self, phase: OperationPhase) -> bool {
+        phase == OperationPhase::Reserving
+            || (phase == OperationPhase::Stopping && !self.standstill.has_begun())
     }
 
-    pub fn use_offers(&mut self, phase: Phase, offers: &mut [Offer], parts: &mut Parts) {
+    pub fn use_offers(&mut self, phase: OperationPhase, offers: &mut [Offer], parts: &mut Parts) {
         if self.is_reserving(phase)
             && let Some(destination) = &mut self.destination
         {
@@ -504,27 +520,27 @@ impl SetWork {
         &mut self,
         id: &SnapshotId,
         set: &DataSet,
-        phase: Phase,
+        phase: OperationPhase,
         result: StepResult,
         storages: &Storages,
         parts: &mut Parts,
     ) -> Result<(), Error> {
         let StepResult { report, pause } = result;
         match phase {
-            Phase::Reserving => {
+            OperationPhase::Reserving => {
                 if let Some(destination) = &mut self.destination {
                     destination.seal();
                     self.to = destination.agent().map(|agent| agent.hostname.clone());
                 }
             }
-            Phase::Uploading => self.upload = report.pass.unwrap_or_default(),
-            Phase::Snapshotting => {
+            OperationPhase::Uploading => self.upload = report.pass.unwrap_or_default(),
+            OperationPhase::Snapshotting => {
                 self.snapshot = report.pass.unwrap_or_default();
                 if self.kind() == OperationKind::Backup || is_on(Bug::RestartsBeforeSwitch) {
                     self.downtime = self.standstill.end(&self.selector, parts).or(pause);
                 }
             }
-            Phase::Committing => {
+            OperationPhase::Committing => {
                 let backup = Backup {
                     id: id.clone(),
                     time: self.snapshot_time.unwrap_or_default(),
@@ -538,7 +554,7 @@ impl SetWork {
             _ => {}
         }
 
-        if self.phases().ends_with(&[phase, Phase::Starting]) {
+        if self.phases().ends_with(&[phase, OperationPhase::Starting]) {
             self.switch(&set.role, storages, parts)?;
         }
         Ok(())
@@ -626,7 +642,7 @@ impl SetWork {
     }
 
     /// Gives the work up before the switch. Returns true if stopped apps must start again.
-    pub fn abort(&mut self, phase: Phase, error: &Error, parts: &mut Parts) -> bool {
+    pub fn abort(&mut self, phase: OperationPhase, error: &Error, parts: &mut Parts) -> bool {
         self.downtime = self.standstill.end(&self.selector, parts).or(self.downtime);
 
         // A user who cancels a further backup has lost no backup.
@@ -635,8 +651,8 @@ impl SetWork {
             && (settings.kind == Kind::Scheduled || !is_cancelled)
         {
             let failure = FailedBackup { time: parts.cx.time(), reason: error.to_string() };
-            let is_unnoticed = phase == Phase::Uploading
-                || (phase == Phase::Stopping && !self.standstill.has_begun());
+            let is_unnoticed = phase == OperationPhase::Uploading
+                || (phase == OperationPhase::Stopping && !self.standstill.has_begun());
             for id in Data::of(&self.selector, parts.view()).ids() {
                 parts.cx.histories.edit(&id, &mut parts.cx.store, |history| {
                     history.last_failure = Some(failure.clone());
@@ -649,11 +665,11 @@ impl SetWork {
 
     /// Returns the agent with this id if the remaining phases need that agent. Once the snapshot
     /// of a move is complete, the move can do without its source.
-    pub fn needed_agent(&self, phase: Phase, id: &AgentId) -> Option<&AgentProfile> {
+    pub fn needed_agent(&self, phase: OperationPhase, id: &AgentId) -> Option<&AgentProfile> {
         let [source, target] = self.agents();
         let needed = match phase {
-            Phase::Starting => [None, None],
-            Phase::Restoring => [None, target],
+            OperationPhase::Starting => [None, None],
+            OperationPhase::Restoring => [None, target],
             _ => [source, target],
         };
         needed.into_iter().flatten().find(|agent| agent.id == *id)

@@ -7,7 +7,7 @@ use mezzo_apps_model::{PathId, Seconds, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::selector::Selector;
-use super::wait::Wait;
+use super::wait::OperationWait;
 use super::{Parts, View};
 use crate::context::Context;
 use crate::workload::Workload;
@@ -61,10 +61,11 @@ impl Standstill {
     }
 
     /// Stops the tasks that have the volumes. Returns `None` once all of them have ended.
-    pub fn stop_tasks(selector: &Selector, parts: &mut Parts) -> Option<Wait> {
+    pub fn stop_tasks(selector: &Selector, parts: &mut Parts) -> Option<OperationWait> {
         let tasks = selector.tasks(parts.view());
         let slowest = tasks.iter().max_by_key(|user| time_to_stop(user))?;
-        let wait = Wait::Stop { app: slowest.id.app.clone(), grace: time_to_stop(slowest) };
+        let wait =
+            OperationWait::Stop { app: slowest.id.app.clone(), grace: time_to_stop(slowest) };
 
         let running = tasks.iter().filter(|user| !user.task.stopping);
         for id in Vec::from_iter(running.map(|user| user.id.clone())) {
@@ -95,11 +96,11 @@ impl Standstill {
     }
 
     /// Returns `None` once the awaited instances are ready, or no longer wanted.
-    pub fn wait_for_start(&self, view: View) -> Option<Wait> {
+    pub fn wait_for_start(&self, view: View) -> Option<OperationWait> {
         let (app, _) = self.awaited.iter().find(|(app, index)| {
             view.workloads.get(app).is_some_and(|workload| lacks_instance(workload, *index))
         })?;
-        Some(Wait::Start(app.clone()))
+        Some(OperationWait::Start(app.clone()))
     }
 }
 

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use super::OperationError;
 use super::task_spec::TaskSpec;
-use super::wait::{Wait, no_offer_phrase};
+use super::wait::{OperationWait, no_offer_phrase};
 use crate::context::Context;
 use crate::offer::Offer;
 
@@ -46,13 +46,13 @@ pub(super) struct StepRun {
 struct Launched {
     id: String,
     agent: AgentProfile,
-    state: State,
+    state: StepState,
     is_idle: bool,
     pauses: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Serialize, Deserialize)]
-enum State {
+enum StepState {
     Staging,
     Running,
     /// An answer to RECONCILE has overtaken the update that has the result.
@@ -62,7 +62,7 @@ enum State {
 }
 
 /// The effect of a task's status on its step.
-pub(super) enum Verdict {
+pub(super) enum StepVerdict {
     Open,
     /// The step needs a further task.
     Repeat,
@@ -135,7 +135,7 @@ impl StepRun {
         self.task = Some(Launched {
             id: id.to_string(),
             agent,
-            state: State::Staging,
+            state: StepState::Staging,
             is_idle: spec.is_idle(),
             pauses: spec.pause.is_some() && !is_on(Bug::AssumesPause),
         });
@@ -151,29 +151,29 @@ impl StepRun {
     }
 
     /// Applies a status of the step's [task](Self::is_about).
-    pub fn update(&mut self, status: &TaskStatus) -> (Standing, Verdict) {
-        let Some(task) = &mut self.task else { return (Standing::Obsolete, Verdict::Open) };
+    pub fn update(&mut self, status: &TaskStatus) -> (Standing, StepVerdict) {
+        let Some(task) = &mut self.task else { return (Standing::Obsolete, StepVerdict::Open) };
         let state = status.state();
 
-        if task.state == State::Killed {
+        if task.state == StepState::Killed {
             if has_ended(state) {
                 self.task = None;
             }
-            return (Standing::Obsolete, Verdict::Open);
+            return (Standing::Obsolete, StepVerdict::Open);
         }
 
         let verdict = match state {
-            TaskState::TaskRunning if task.state == State::Staging => {
-                task.state = State::Running;
-                Verdict::Open
+            TaskState::TaskRunning if task.state == StepState::Staging => {
+                task.state = StepState::Running;
+                StepVerdict::Open
             }
             TaskState::TaskUnreachable => {
-                Verdict::Failed(OperationError::Unreachable(task.agent.name().to_owned()))
+                StepVerdict::Failed(OperationError::Unreachable(task.agent.name().to_owned()))
             }
-            _ if !has_ended(state) => Verdict::Open,
+            _ if !has_ended(state) => StepVerdict::Open,
             _ if !task.is_idle && lacks_result(status) => {
-                task.state = State::AwaitingResult;
-                Verdict::Open
+                task.state = StepState::AwaitingResult;
+                StepVerdict::Open
             }
             _ => {
                 let verdict = task.judge(status, self.attempts < ATTEMPTS_MAX);
@@ -184,30 +184,31 @@ impl StepRun {
         (Standing::Recorded, verdict)
     }
 
-    pub fn wait(&self, role: &str, cx: &Context) -> Wait {
+    pub fn wait(&self, role: &str, cx: &Context) -> OperationWait {
         let Some(task) = &self.task else {
             let site = self.site.as_ref();
-            return site.and_then(|site| Wait::for_agent(site, cx)).unwrap_or_else(|| {
+            return site.and_then(|site| OperationWait::for_agent(site, cx)).unwrap_or_else(|| {
                 let no_offer = || no_offer_phrase(site.map(AgentProfile::name), role);
-                Wait::Offer(self.rejections.summary().unwrap_or_else(no_offer))
+                OperationWait::Offer(self.rejections.summary().unwrap_or_else(no_offer))
             });
         };
 
         let host = task.agent.name().to_owned();
         match task.state {
             _ if cx.engine.conditions().get(&task.agent.id).suspicion.is_some() => {
-                Wait::Silent(host)
+                OperationWait::Silent(host)
             }
-            State::Staging => Wait::Launch(host),
-            State::Running if task.is_idle => Wait::Client,
-            State::Running | State::Killed => Wait::Task,
-            State::AwaitingResult => Wait::Result(host),
+            StepState::Staging => OperationWait::Launch(host),
+            StepState::Running if task.is_idle => OperationWait::Client,
+            StepState::Running | StepState::Killed => OperationWait::Task,
+            StepState::AwaitingResult => OperationWait::Result(host),
         }
     }
 
     /// Asks the master about the task, whose launch or status may have been lost.
     pub fn reconcile(&self, cx: &mut Context) {
-        if let Some(task) = self.task.as_ref().filter(|task| task.state != State::AwaitingResult)
+        if let Some(task) =
+            self.task.as_ref().filter(|task| task.state != StepState::AwaitingResult)
             && cx.is_subscribed()
         {
             cx.engine.reconcile(cx.now, task.id.as_str().into(), task.agent.id.clone());
@@ -216,9 +217,9 @@ impl StepRun {
 
     /// Kills the task. Each further status of that task repeats the kill.
     pub fn kill(&mut self, cx: &mut Context) {
-        self.task.take_if(|task| task.state == State::AwaitingResult);
+        self.task.take_if(|task| task.state == StepState::AwaitingResult);
         if let Some(task) = &mut self.task {
-            task.state = State::Killed;
+            task.state = StepState::Killed;
             cx.engine.kill(&PathId::root(), task.id.as_str().into(), Stop::Retire);
         }
     }
@@ -226,12 +227,12 @@ impl StepRun {
 
 impl Launched {
     /// Judges the status with which the task has ended.
-    fn judge(&self, status: &TaskStatus, may_repeat: bool) -> Verdict {
+    fn judge(&self, status: &TaskStatus, may_repeat: bool) -> StepVerdict {
         let (error, is_transient) = match self.result(status) {
-            Ok(result) => return Verdict::Succeeded(result),
+            Ok(result) => return StepVerdict::Succeeded(result),
             Err(failure) => failure,
         };
-        if is_transient && may_repeat { Verdict::Repeat } else { Verdict::Failed(error) }
+        if is_transient && may_repeat { StepVerdict::Repeat } else { StepVerdict::Failed(error) }
     }
 
     /// An error comes with true if another task may succeed.
@@ -267,7 +268,7 @@ impl Launched {
                     OperationError::NoResult { task: self.id.clone(), message: printable(text) };
 
                 // A client's copy cannot continue in another task.
-                let has_client = self.is_idle && self.state != State::Staging;
+                let has_client = self.is_idle && self.state != StepState::Staging;
                 Err((error, !has_client && status.reason() != Reason::MaxCompletionTimeReached))
             }
         }

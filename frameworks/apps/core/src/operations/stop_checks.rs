@@ -16,7 +16,7 @@ use super::OperationError;
 use crate::context::Context;
 use crate::{Effect, StopAnswer, StopCheck};
 
-pub(super) enum Outcome {
+pub(super) enum StopCheckOutcome {
     Unanswered,
     Allowed,
     /// The stop would, or might, lose files. The text says which.
@@ -38,7 +38,7 @@ impl StopChecks {
         kind: OperationKind,
         is_unattended: bool,
         cx: &mut Context,
-    ) -> Result<Outcome, OperationError> {
+    ) -> Result<StopCheckOutcome, OperationError> {
         for app in apps {
             if let Entry::Vacant(entry) = self.0.entry(app.id.clone()) {
                 entry.insert(None);
@@ -53,13 +53,13 @@ impl StopChecks {
 
         let answers = apps.iter().map(|app| Some((app, self.0.get(&app.id)?.as_ref()?)));
         let Some(answers) = answers.collect::<Option<Vec<_>>>() else {
-            return Ok(Outcome::Unanswered);
+            return Ok(StopCheckOutcome::Unanswered);
         };
 
         if is_unattended
             && let Some(loss) = answers.iter().find_map(|(app, answer)| lost_files(app, answer))
         {
-            return Ok(Outcome::LosesFiles(loss));
+            return Ok(StopCheckOutcome::LosesFiles(loss));
         }
         for (app, answer) in answers {
             if let Some(reason) = answer.refusal.clone() {
@@ -67,7 +67,7 @@ impl StopChecks {
                 return Err(OperationError::WouldNotRestart { app: app.id.clone(), host, reason });
             }
         }
-        Ok(Outcome::Allowed)
+        Ok(StopCheckOutcome::Allowed)
     }
 
     pub fn answer(&mut self, app: &PathId, answer: &StopAnswer) {

@@ -5,9 +5,9 @@
 
 use std::collections::BTreeSet;
 
-use mezzo_apps_model::backup::{OperationKind, Phase};
+use mezzo_apps_model::backup::{OperationKind, OperationPhase};
 
-use super::operation::Operation;
+use super::operation::RunningOperation;
 
 /// The operations ahead of the next operation. Each role has its own storage and volumes, and must
 /// not be able to block another role.
@@ -26,10 +26,11 @@ pub(super) struct Turns {
 
 impl Turns {
     /// Starts before the first of `operations`.
-    pub fn of(operations: &[Operation]) -> Turns {
+    pub fn of(operations: &[RunningOperation]) -> Turns {
         // A restore behind another kind of operation cannot begin before the apps have started.
-        let reachable =
-            operations.iter().take_while(|own| is_restore(own) || own.phase() != Phase::Queued);
+        let reachable = operations
+            .iter()
+            .take_while(|own| is_restore(own) || own.phase() != OperationPhase::Queued);
         let pending = reachable.filter(|operation| {
             is_restore(operation) && !operation.phase().has_ended() && !awaits_apps(operation)
         });
@@ -38,18 +39,18 @@ impl Turns {
     }
 
     /// Returns whether the next operation may run.
-    pub fn admits(&self, operation: &Operation) -> bool {
+    pub fn admits(&self, operation: &RunningOperation) -> bool {
         let ahead = if is_restore(operation) { &self.working } else { &self.busy };
         !operation.work().is_exclusive() || !ahead.contains(&operation.set().role)
     }
 
     /// Returns whether the apps that an operation awaits may lack the data of a later restore.
-    pub fn excuses(&self, operation: &Operation) -> bool {
+    pub fn excuses(&self, operation: &RunningOperation) -> bool {
         awaits_apps(operation) && self.restoring.contains(&operation.set().role)
     }
 
     /// Passes an operation that has been reviewed.
-    pub fn add(&mut self, operation: &Operation) {
+    pub fn add(&mut self, operation: &RunningOperation) {
         if !operation.is_active() || !operation.work().is_exclusive() {
             return;
         }
@@ -61,10 +62,10 @@ impl Turns {
     }
 }
 
-fn is_restore(operation: &Operation) -> bool {
+fn is_restore(operation: &RunningOperation) -> bool {
     operation.kind() == OperationKind::Restore
 }
 
-fn awaits_apps(operation: &Operation) -> bool {
-    is_restore(operation) && operation.phase() == Phase::Starting
+fn awaits_apps(operation: &RunningOperation) -> bool {
+    is_restore(operation) && operation.phase() == OperationPhase::Starting
 }

@@ -16,7 +16,7 @@ pub(super) const AGENT_LIMIT: Duration = Duration::from_secs(60);
 
 /// The reason why an operation does not advance.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Wait {
+pub(super) enum OperationWait {
     #[error("no agent can take the new volumes: {0}")]
     Place(String),
     #[error("{host} has not reserved the new volumes and the room for their apps: {cause}")]
@@ -55,45 +55,49 @@ pub(super) enum Wait {
     Start(PathId),
 }
 
-impl Wait {
+impl OperationWait {
     /// Returns the reason why an agent cannot be relied on to start tasks.
-    pub fn for_agent(agent: &AgentProfile, cx: &Context) -> Option<Wait> {
+    pub fn for_agent(agent: &AgentProfile, cx: &Context) -> Option<OperationWait> {
         let condition = cx.engine.conditions().get(&agent.id);
         let host = agent.name().to_owned();
 
         if condition.suspicion.is_some() {
-            Some(Wait::Silent(host))
+            Some(OperationWait::Silent(host))
         } else if condition.shutting_down {
-            Some(Wait::ShuttingDown(host))
+            Some(OperationWait::ShuttingDown(host))
         } else if condition.deactivated {
-            Some(Wait::Deactivated(host))
+            Some(OperationWait::Deactivated(host))
         } else {
-            condition.refusal(true).map(|problem| Wait::Refusing(host, problem))
+            condition.refusal(true).map(|problem| OperationWait::Refusing(host, problem))
         }
     }
 
     /// Returns the time after which the operation fails.
     pub fn limit(&self, cx: &Context) -> Option<Duration> {
         match self {
-            Wait::Task => None,
-            Wait::Place(_) => Some(PLACE_LIMIT),
-            Wait::Client | Wait::ClientArrival => Some(RunCommand::CLIENT_TIMEOUT),
-            Wait::Launch(_) | Wait::Job(_) | Wait::Start(_) => Some(cx.config.launch_timeout),
-            Wait::Stop { grace, .. } => Some(AGENT_LIMIT.saturating_add(*grace)),
-            Wait::Reservation { .. }
-            | Wait::Offer(_)
-            | Wait::Result(_)
-            | Wait::Silent(_)
-            | Wait::Consent(_)
-            | Wait::ShuttingDown(_)
-            | Wait::Deactivated(_)
-            | Wait::Refusing(..) => Some(AGENT_LIMIT),
+            OperationWait::Task => None,
+            OperationWait::Place(_) => Some(PLACE_LIMIT),
+            OperationWait::Client | OperationWait::ClientArrival => {
+                Some(RunCommand::CLIENT_TIMEOUT)
+            }
+            OperationWait::Launch(_) | OperationWait::Job(_) | OperationWait::Start(_) => {
+                Some(cx.config.launch_timeout)
+            }
+            OperationWait::Stop { grace, .. } => Some(AGENT_LIMIT.saturating_add(*grace)),
+            OperationWait::Reservation { .. }
+            | OperationWait::Offer(_)
+            | OperationWait::Result(_)
+            | OperationWait::Silent(_)
+            | OperationWait::Consent(_)
+            | OperationWait::ShuttingDown(_)
+            | OperationWait::Deactivated(_)
+            | OperationWait::Refusing(..) => Some(AGENT_LIMIT),
         }
     }
 
     /// Returns whether the wait is the phase's actual work, which needs no explanation.
     pub fn is_work(&self) -> bool {
-        matches!(self, Wait::Task | Wait::Client)
+        matches!(self, OperationWait::Task | OperationWait::Client)
     }
 }
 

@@ -1,6 +1,6 @@
 //! The two kinds of work that an operation can do.
 
-use mezzo_apps_model::backup::{DataSet, OperationKind, Phase, RoleStorage};
+use mezzo_apps_model::backup::{DataSet, OperationKind, OperationPhase, RoleStorage};
 use mezzo_apps_model::{BackupMode, PathId};
 use mezzo_backups::{Action, Repository, SnapshotId};
 use mezzo_toolkit::AgentProfile;
@@ -134,17 +134,17 @@ impl Work {
         }
     }
 
-    pub fn phases(&self) -> &'static [Phase] {
+    pub fn phases(&self) -> &'static [OperationPhase] {
         match self {
-            Work::Access(_) => &[Phase::Accessing],
+            Work::Access(_) => &[OperationPhase::Accessing],
             Work::Set(work) => work.phases(),
         }
     }
 
     /// Returns the agent of each task that a phase needs; `None` stands for any agent.
-    pub fn sites(&self, phase: Phase) -> Vec<Option<AgentProfile>> {
+    pub fn sites(&self, phase: OperationPhase) -> Vec<Option<AgentProfile>> {
         match self {
-            Work::Access(_) if phase == Phase::Accessing => vec![None],
+            Work::Access(_) if phase == OperationPhase::Accessing => vec![None],
             Work::Access(_) => Vec::new(),
             Work::Set(work) => work.sites(phase).into_iter().map(Some).collect(),
         }
@@ -155,7 +155,7 @@ impl Work {
         &self,
         id: &SnapshotId,
         set: &DataSet,
-        step: (Phase, usize),
+        step: (OperationPhase, usize),
         view: View,
     ) -> Option<TaskSpec> {
         match self {

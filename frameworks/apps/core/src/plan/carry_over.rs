@@ -21,7 +21,7 @@ use mezzo_harms::{Harm, HarmKind, name_list};
 
 use super::{Draft, MountError, Plan};
 use crate::context::Context;
-use crate::instance::VolumeState;
+use crate::instance::VolumeCreation;
 use crate::kept_volumes::KeptReservation;
 use crate::project_volumes::ProjectVolumes;
 use crate::workload::Workload;
@@ -65,7 +65,7 @@ impl CarryOver {
                 continue;
             }
 
-            if reservations.iter().any(|old| old.volume_state == VolumeState::Requested) {
+            if reservations.iter().any(|old| old.volume_state == VolumeCreation::Requested) {
                 return Err(MountError::Starting(id).into());
             }
             carry_over.add(&id, &reservations, &cx.volumes, draft);

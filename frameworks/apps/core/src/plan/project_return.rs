@@ -20,7 +20,7 @@ use mezzo_apps_model::project::{ReleaseId, ReleaseKind, Stay};
 use mezzo_apps_model::{App, OnFailure, PathId};
 
 use super::{Draft, ReleasePlan, order};
-use crate::inspection::Findings;
+use crate::inspection::InspectionFindings;
 use crate::projects::{Before, Undo};
 use crate::workload::Workload;
 use crate::workloads::Workloads;
@@ -28,13 +28,13 @@ use crate::{Catalog, Error};
 
 pub(crate) struct ProjectReturn<'a> {
     target: ReleaseId,
-    members: BTreeMap<&'a PathId, Member<'a>>,
+    members: BTreeMap<&'a PathId, ReturningApp<'a>>,
     /// A removed app that would start on data that the second app has used since the target.
     taken_over: Option<(PathId, PathId)>,
-    findings: &'a Findings,
+    findings: &'a InspectionFindings,
 }
 
-struct Member<'a> {
+struct ReturningApp<'a> {
     undo: &'a Undo,
     /// The current definition, or the last definition of a removed app.
     last: Arc<App>,
@@ -48,11 +48,11 @@ enum Fate {
     KeepsRelease,
     Returns(Arc<App>),
     Leaves,
-    Stays(Cause),
+    Stays(StayCause),
 }
 
 /// The reason why an app stays.
-enum Cause {
+enum StayCause {
     Data,
     /// This app with data stays, and has never run with the earlier release.
     NeededBy(PathId),
@@ -71,7 +71,7 @@ impl<'a> ProjectReturn<'a> {
         target: ReleaseId,
         way_back: &'a BTreeMap<PathId, Undo>,
         with_data: bool,
-        findings: &'a Findings,
+        findings: &'a InspectionFindings,
         catalog: &Catalog,
         workloads: &'a Workloads,
     ) -> Result<ProjectReturn<'a>, Error> {
@@ -85,14 +85,14 @@ impl<'a> ProjectReturn<'a> {
             let last = catalog.last_definition(id).ok_or_else(gone)?;
             let fate = match undo.before {
                 Before::Absent => Fate::Leaves,
-                Before::Unproven => Fate::Stays(Cause::NeverWorked),
+                Before::Unproven => Fate::Stays(StayCause::NeverWorked),
                 Before::Version(version) => {
                     Fate::Returns(catalog.app_version(id, version).ok_or_else(gone)?)
                 }
             };
 
             let workload = workloads.get(id).filter(|known| !known.is_removed());
-            let mut member = Member { undo, last, workload, fate };
+            let mut member = ReturningApp { undo, last, workload, fate };
             if member.has_its_release() {
                 member.fate = Fate::KeepsRelease;
             } else if let Some(cause) = member.cause_to_stay(with_data || findings.is_unchanged(id))
@@ -115,7 +115,7 @@ impl<'a> ProjectReturn<'a> {
     /// Returns the apps that stay only because a later release has used their data.
     pub fn staying_for_data(&self) -> BTreeSet<PathId> {
         let staying =
-            self.members.iter().filter(|(_, app)| matches!(app.fate, Fate::Stays(Cause::Data)));
+            self.members.iter().filter(|(_, app)| matches!(app.fate, Fate::Stays(StayCause::Data)));
         staying.map(|(&id, _)| id.clone()).collect()
     }
 
@@ -184,7 +184,7 @@ impl<'a> ProjectReturn<'a> {
     /// apps whose return would cut them off from such an app.
     fn keep_dependencies(&mut self, draft: &Draft) {
         let staying =
-            self.members.iter().filter(|(_, app)| matches!(app.fate, Fate::Stays(Cause::Data)));
+            self.members.iter().filter(|(_, app)| matches!(app.fate, Fate::Stays(StayCause::Data)));
         let mut stack = Vec::from_iter(staying.map(|(id, _)| *id));
         while let Some(dependent) = stack.pop() {
             let named = order::prerequisites(draft, dependent);
@@ -192,7 +192,7 @@ impl<'a> ProjectReturn<'a> {
                 if let Some((&id, member)) = self.members.get_key_value(&dependency.id)
                     && matches!(member.fate, Fate::Returns(_) | Fate::Leaves)
                 {
-                    let fate = Fate::Stays(Cause::NeededBy(dependent.clone()));
+                    let fate = Fate::Stays(StayCause::NeededBy(dependent.clone()));
                     self.members.entry(id).and_modify(|member| member.fate = fate);
                     stack.push(id);
                 }
@@ -204,7 +204,7 @@ impl<'a> ProjectReturn<'a> {
                     && member.last.shares_segment_with(&kept)
                     && earlier.is_separated_from(&kept)
                 {
-                    member.fate = Fate::Stays(Cause::ConnectedTo(dependent.clone()));
+                    member.fate = Fate::Stays(StayCause::ConnectedTo(dependent.clone()));
                     stack.push(id);
                 }
             }
@@ -212,7 +212,7 @@ impl<'a> ProjectReturn<'a> {
     }
 
     /// An app that stays or leaves gives up only the addresses that return to another app.
-    fn with_earlier_addresses(&self, member: &Member) -> App {
+    fn with_earlier_addresses(&self, member: &ReturningApp) -> App {
         let mut app = App::clone(&member.last);
         let returns = matches!(member.fate, Fate::Returns(_) | Fate::KeepsRelease);
         for address in &member.undo.gained {
@@ -231,34 +231,36 @@ impl<'a> ProjectReturn<'a> {
         app
     }
 
-    fn describe(&self, id: &PathId, cause: &Cause) -> Stay {
+    fn describe(&self, id: &PathId, cause: &StayCause) -> Stay {
         let ReleaseId { project, number } = &self.target;
         let with_data = format!("`mezzo app rollback {project} --to {number} --with-data`");
         let clause = match cause {
-            Cause::Data => format!(
+            StayCause::Data => format!(
                 "its new release has used its data{}; {with_data} returns it too",
                 self.findings.suffix(id)
             ),
-            Cause::NeededBy(other) => format!("{other} depends on it; {with_data} returns both"),
-            Cause::ConnectedTo(other) => format!(
+            StayCause::NeededBy(other) => {
+                format!("{other} depends on it; {with_data} returns both")
+            }
+            StayCause::ConnectedTo(other) => format!(
                 "its earlier release shares no network with {other}; {with_data} returns both"
             ),
-            Cause::FinishedMigration => {
+            StayCause::FinishedMigration => {
                 "its run has succeeded, and must not be repeated".to_owned()
             }
-            Cause::RunningJob => {
+            StayCause::RunningJob => {
                 format!("its run had begun; `mezzo job runs {id}` shows the result")
             }
-            Cause::NeverWorked => {
+            StayCause::NeverWorked => {
                 format!("none of its earlier releases has worked; see `mezzo app explain {id}`")
             }
-            Cause::Adopted => format!(
+            StayCause::Adopted => format!(
                 "its tasks may be newer than its records; `mezzo app rollback {id}` returns it"
             ),
         };
         Stay {
             summary: format!("{id} stays, because {clause}"),
-            needs_attention: !matches!(cause, Cause::FinishedMigration | Cause::RunningJob),
+            needs_attention: !matches!(cause, StayCause::FinishedMigration | StayCause::RunningJob),
         }
     }
 
@@ -282,7 +284,7 @@ impl<'a> ProjectReturn<'a> {
     }
 }
 
-impl Member<'_> {
+impl ReturningApp<'_> {
     fn has_worked(&self) -> bool {
         self.workload.is_some_and(|workload| workload.releases().stable().is_some())
     }
@@ -296,7 +298,7 @@ impl Member<'_> {
             || (is_settled && earlier.same_release(&self.last))
     }
 
-    fn cause_to_stay(&self, with_data: bool) -> Option<Cause> {
+    fn cause_to_stay(&self, with_data: bool) -> Option<StayCause> {
         let mezzo = &self.last.mezzo;
         if let Some(workload) = self.workload {
             let has_task =
@@ -305,17 +307,18 @@ impl Member<'_> {
 
             let runs_once = mezzo.runs_on_deploy() || workload.has_completed();
             if runs_once && workload.releases().is_proven() {
-                return Some(Cause::FinishedMigration);
+                return Some(StayCause::FinishedMigration);
             }
             if mezzo.job.is_some() && has_task && would_disturb_run {
-                return Some(Cause::RunningJob);
+                return Some(StayCause::RunningJob);
             }
             if workload.instances().any(|instance| instance.is_foreign) {
-                return Some(Cause::Adopted);
+                return Some(StayCause::Adopted);
             }
         }
 
-        (!self.may_start_on_later_data(with_data) && self.has_used_data()).then_some(Cause::Data)
+        (!self.may_start_on_later_data(with_data) && self.has_used_data())
+            .then_some(StayCause::Data)
     }
 
     fn may_start_on_later_data(&self, with_data: bool) -> bool {
@@ -354,7 +357,7 @@ impl Member<'_> {
 }
 
 /// Returns another app that has begun to write to a volume of the removed `app` since the target,
-/// with other code. An added app that still exists [stays](Cause::Data) if it has run.
+/// with other code. An added app that still exists [stays](StayCause::Data) if it has run.
 fn find_successor<'a>(
     app: &App,
     way_back: &'a BTreeMap<PathId, Undo>,

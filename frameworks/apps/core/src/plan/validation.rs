@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 use mezzo_apps_model::{App, Invalid};
 
 use super::Draft;
-use crate::catalog::{Claim, Verdict, dns_name};
+use crate::catalog::{Claim, RouteVerdict, dns_name};
 
 /// Replaces each service port that is 0 with a free port of `range`.
 pub(super) fn assign_service_ports(
@@ -105,7 +105,7 @@ fn check_dns_names(draft: &Draft, errors: &mut Invalid) {
 fn check_routes(draft: &Draft) -> Result<(), Invalid> {
     let apps = draft.apps.iter().map(|(id, app)| (id, app.as_ref())).collect();
     let mut errors = Invalid::default();
-    for Verdict { app, route, index, refusal, .. } in draft.catalog.review_routes(&apps) {
+    for RouteVerdict { app, route, index, refusal, .. } in draft.catalog.review_routes(&apps) {
         if let (Some(index), Some(error)) = (index, refusal) {
             let reason = error.describe(draft.may_view_role);
             let message = format!("the route '{route}' of '{}' {reason}", app.id);

@@ -9,7 +9,7 @@ use mezzo_harms::{Harm, HarmKind};
 
 use super::mounts::distinct_indexes;
 use super::{Plan, Transition};
-use crate::project_volumes::{ProjectVolumes, Stage};
+use crate::project_volumes::{ProjectVolumes, VolumeStage};
 use crate::sets::VolumeSet;
 use crate::{Catalog, ProjectVolume};
 
@@ -191,10 +191,9 @@ impl<'a> VolumeEffects<'a> {
     /// Names the volumes without whose data an app would start: a `VOLUME` that its new image
     /// lacks, or a volume whose path gets an empty volume, for example after a typing error.
     fn left_volumes(&self) -> Option<Harm> {
-        let used = self
-            .volumes
-            .values()
-            .filter(|volume| !matches!(volume.stage, Stage::Requested | Stage::Created));
+        let used = self.volumes.values().filter(|volume| {
+            !matches!(volume.stage, VolumeStage::Requested | VolumeStage::Created)
+        });
         let used = BTreeSet::from_iter(used.map(|volume| &volume.key.name));
 
         let mut names = Vec::new();

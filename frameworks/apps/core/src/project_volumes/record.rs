@@ -22,7 +22,7 @@ pub struct ProjectVolume {
     #[serde(default)]
     pub receives_files: bool,
     pub standing: VolumeStanding,
-    pub(crate) stage: Stage,
+    pub(crate) stage: VolumeStage,
     /// The size towards which the volume grows.
     #[serde(skip)]
     pub wanted_mb: u64,
@@ -50,7 +50,7 @@ pub enum VolumeStanding {
 
 /// The knowledge about a volume's existence and use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Stage {
+pub(crate) enum VolumeStage {
     /// The ACCEPT may have been lost. No task starts on the volume, so it has no data.
     Requested,
     /// An offer has shown the volume, but the master offers a volume before its agent has made it.
@@ -80,7 +80,7 @@ impl ProjectVolume {
             fixed_mb: None,
             receives_files: false,
             standing: VolumeStanding::Current,
-            stage: Stage::Used,
+            stage: VolumeStage::Used,
             wanted_mb: 0,
             missing_since_ns: None,
         }
@@ -98,17 +98,17 @@ impl ProjectVolume {
 
     /// Returns whether the volume must never be created again.
     pub(crate) fn may_have_data(&self) -> bool {
-        matches!(self.stage, Stage::Used | Stage::Reinstated)
+        matches!(self.stage, VolumeStage::Used | VolumeStage::Reinstated)
     }
 
     /// Returns whether an inventory has yet to show that no former task uses the volume.
     pub(crate) fn awaits_inventory(&self) -> bool {
-        self.stage == Stage::Reinstated && self.is_mountable()
+        self.stage == VolumeStage::Reinstated && self.is_mountable()
     }
 
     /// Returns whether an offer has yet to show that the volume exists.
     pub(crate) fn is_unconfirmed(&self) -> bool {
-        self.stage == Stage::Requested || self.missing_since_ns.is_some()
+        self.stage == VolumeStage::Requested || self.missing_since_ns.is_some()
     }
 
     /// Returns the demand for this volume with the given size.

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use mezzo_apps_model::project::{Release, ReleaseId, ReleaseKind, Stay};
 use mezzo_apps_model::{PathId, Timestamp};
 
-use super::{Record, Undo};
+use super::{ReleaseRecord, Undo};
 use crate::Error;
 
 /// Number of releases that a project keeps.
@@ -15,23 +15,26 @@ const RELEASES_MAX: usize = 20;
 /// Number of successful releases that are kept in any case, with their versions.
 pub(super) const SUCCESSES_MIN: usize = 5;
 
-pub(crate) struct History<'a> {
+pub(crate) struct ReleaseHistory<'a> {
     project: PathId,
     /// The releases of all projects.
-    records: &'a BTreeMap<ReleaseId, Box<Record>>,
+    records: &'a BTreeMap<ReleaseId, Box<ReleaseRecord>>,
 }
 
-impl<'a> History<'a> {
-    pub(super) fn new(project: PathId, records: &'a BTreeMap<ReleaseId, Box<Record>>) -> Self {
-        History { project, records }
+impl<'a> ReleaseHistory<'a> {
+    pub(super) fn new(
+        project: PathId,
+        records: &'a BTreeMap<ReleaseId, Box<ReleaseRecord>>,
+    ) -> Self {
+        ReleaseHistory { project, records }
     }
 
     /// Returns the releases, newest first.
-    pub fn iter(&self) -> impl DoubleEndedIterator<Item = &'a Record> + use<'a> {
+    pub fn iter(&self) -> impl DoubleEndedIterator<Item = &'a ReleaseRecord> + use<'a> {
         self.before(u64::MAX)
     }
 
-    pub fn newest(&self) -> Option<&'a Record> {
+    pub fn newest(&self) -> Option<&'a ReleaseRecord> {
         self.iter().next()
     }
 
@@ -153,7 +156,7 @@ impl<'a> History<'a> {
     }
 
     /// Returns the oldest release that the rollback of a single app has left.
-    fn first_undone_by(&self, rollback: &Record) -> Option<u64> {
+    fn first_undone_by(&self, rollback: &ReleaseRecord) -> Option<u64> {
         let restored = rollback.restores?;
         let app = rollback.release.apps.keys().next()?;
         let later = self.iter().take_while(|other| other.release.time > restored);
@@ -161,7 +164,7 @@ impl<'a> History<'a> {
         Some(first.release.number)
     }
 
-    fn before(&self, number: u64) -> impl DoubleEndedIterator<Item = &'a Record> + use<'a> {
+    fn before(&self, number: u64) -> impl DoubleEndedIterator<Item = &'a ReleaseRecord> + use<'a> {
         self.records.range(self.id(0)..self.id(number)).rev().map(|(_, record)| &**record)
     }
 
@@ -172,7 +175,7 @@ impl<'a> History<'a> {
 
 /// Returns the numbers of the successful releases. Returns do not count, because each failed
 /// release is followed by a successful return.
-fn successes<'a>(records: impl Iterator<Item = &'a Record>) -> impl Iterator<Item = u64> {
+fn successes<'a>(records: impl Iterator<Item = &'a ReleaseRecord>) -> impl Iterator<Item = u64> {
     let successful = records.filter(|record| record.has_succeeded() && !record.is_return());
     successful.map(|record| record.release.number)
 }

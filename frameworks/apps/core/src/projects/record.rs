@@ -11,7 +11,7 @@ use crate::store::{Store, Table};
 use crate::tenant;
 
 #[derive(Default, Serialize, Deserialize)]
-pub(crate) struct Record {
+pub(crate) struct ReleaseRecord {
     pub project: PathId,
     pub release: Release,
     /// The way back to the previous stored release.
@@ -46,7 +46,7 @@ pub(crate) enum Reaction {
     Pause,
 }
 
-impl Record {
+impl ReleaseRecord {
     pub fn id(&self) -> ReleaseId {
         ReleaseId { project: self.project.clone(), number: self.release.number }
     }

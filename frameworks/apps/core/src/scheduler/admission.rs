@@ -7,7 +7,7 @@ use mezzo_apps_model::{App, Invalid, PathId};
 
 use super::Scheduler;
 use crate::store::encode;
-use crate::trial::{GangTrial, Service, Trial};
+use crate::trial::{GangTrial, PlannedApp, Trial};
 use crate::{Claim, Error, Listing, Plan, Transition, tenant};
 
 /// Estimated size of a record, without the definition that it may contain.
@@ -16,7 +16,9 @@ const RECORD_BYTES: usize = 1024;
 impl Scheduler {
     /// Returns whether [`try_out`](Self::try_out) has instances to place.
     pub fn needs_trial(&self, plan: &Plan) -> bool {
-        Service::all(plan, &self.catalog, &self.workloads, &self.cx).iter().any(Service::is_tried)
+        PlannedApp::all(plan, &self.catalog, &self.workloads, &self.cx)
+            .iter()
+            .any(PlannedApp::is_tried)
     }
 
     /// Places the instances that a plan lacks on the agents of `listing`. Adds a warning for each
@@ -31,7 +33,7 @@ impl Scheduler {
         accepts_wait: bool,
         may_view_role: &dyn Fn(&str) -> bool,
     ) -> Result<(), Error> {
-        let services = Service::all(plan, &self.catalog, &self.workloads, &self.cx);
+        let services = PlannedApp::all(plan, &self.catalog, &self.workloads, &self.cx);
         let findings = Trial::run(&services, &plan.carry_over, listing, &self.cx);
 
         plan.warnings.extend(findings.judge(accepts_wait, may_view_role)?);

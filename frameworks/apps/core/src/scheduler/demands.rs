@@ -11,7 +11,7 @@ use mezzo_toolkit::WaitingTask;
 
 use super::Scheduler;
 use crate::OfferStatistics;
-use crate::gang_reservation::{GangReservation, Origin};
+use crate::gang_reservation::{GangReservation, WaitOrigin};
 use crate::queue::Need;
 use crate::quota::{CHECK_INTERVAL, Quotas};
 use crate::timers::Timer;
@@ -84,20 +84,22 @@ impl Scheduler {
     }
 
     /// Returns the scheduler's waiting tasks that may use the resources that are kept for a gang.
-    fn preceding_tasks(&self) -> Vec<(Origin, WaitingTask)> {
+    fn preceding_tasks(&self) -> Vec<(WaitOrigin, WaitingTask)> {
         let demands = &self.cx.engine.demands;
-        let shared = demands.shared_tasks().map(|(id, task)| (Origin::Storage(id.clone()), task));
+        let shared =
+            demands.shared_tasks().map(|(id, task)| (WaitOrigin::Storage(id.clone()), task));
         let mut tasks = Vec::from_iter(shared);
 
         for (id, task) in demands.tasks() {
             match self.queue.get(id) {
                 Some((need, offers)) if self.precedes_gang(need, offers) => {
                     let id = id.clone();
-                    let origin = Origin::Workload { id, missing: need.count, present: need.tasks };
+                    let origin =
+                        WaitOrigin::Workload { id, missing: need.count, present: need.tasks };
                     tasks.push((origin, task));
                 }
                 None if self.workloads.get(id).is_none() => {
-                    tasks.push((Origin::Storage(id.clone()), task));
+                    tasks.push((WaitOrigin::Storage(id.clone()), task));
                 }
                 _ => {}
             }

@@ -11,20 +11,20 @@ use mezzo_types::{AgentId, Resource, Resources, TaskId};
 
 use super::Scheduler;
 use crate::census::Census;
-use crate::instance::VolumeState;
+use crate::instance::VolumeCreation;
 use crate::kept_volumes::KeptReservation;
 use crate::{Goal, InstanceId, VolumeId};
 
 /// The master's records of the tasks and the executor of one stray.
 #[derive(Default)]
-struct Listing {
+struct StrayListing {
     tasks: Vec<TaskId>,
     agent: Option<AgentProfile>,
     ports: Vec<u16>,
     resources: Resources,
 }
 
-impl Listing {
+impl StrayListing {
     fn add(&mut self, resources: &[v1::Resource], discovery: Option<&v1::DiscoveryInfo>) {
         self.resources += Resources::from_iter(resources.iter().flat_map(Resource::from_proto));
         self.ports.extend(discovery.into_iter().flat_map(host_ports));
@@ -70,7 +70,7 @@ impl Scheduler {
         }
 
         let mut census = Census::new(agents.keys().cloned());
-        let mut strays: BTreeMap<InstanceId, Listing> = BTreeMap::new();
+        let mut strays: BTreeMap<InstanceId, StrayListing> = BTreeMap::new();
         let mut given_up: BTreeMap<AgentId, Vec<InstanceId>> = BTreeMap::new();
         for task in state.get_tasks.unwrap_or_default().tasks {
             if framework != *task.framework_id.value {
@@ -117,7 +117,7 @@ impl Scheduler {
             }
         }
 
-        for (id, Listing { tasks, agent, ports, resources }) in strays {
+        for (id, StrayListing { tasks, agent, ports, resources }) in strays {
             let Some(agent) = agent else { continue };
             let location = Arc::new(Location { agent, ports, resources });
             for task in &tasks {
@@ -177,7 +177,7 @@ impl Scheduler {
                     role: resource.reservation_role().unwrap_or_default().to_owned(),
                     agent: agent.clone(),
                     disks: Vec::new(),
-                    volume_state: VolumeState::Used,
+                    volume_state: VolumeCreation::Used,
                     precedence: 0,
                     incarnation: 0,
                     is_replaced: false,

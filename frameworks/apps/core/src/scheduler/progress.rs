@@ -12,7 +12,7 @@ use mezzo_types::Now;
 
 use super::Scheduler;
 use crate::workload::{Awaited, Workload};
-use crate::{Deployment, DeploymentId};
+use crate::{DeploymentId, RunningDeployment};
 
 /// Time for an app that has neither a deployment nor a `progressDeadline`.
 const DEFAULT_DEADLINE: Duration = Duration::from_secs(600);
@@ -20,7 +20,7 @@ const DEFAULT_DEADLINE: Duration = Duration::from_secs(600);
 const INDIRECT_WAITS_MAX: usize = 64;
 
 /// The state of an app, with its reason.
-type Verdict = (DeploymentState, Option<String>);
+type AppVerdict = (DeploymentState, Option<String>);
 /// Selects the other apps that a reason may name.
 type MayView<'a> = &'a dyn Fn(&PathId) -> bool;
 
@@ -63,7 +63,7 @@ impl Scheduler {
     /// Returns the state of a running deployment, as far as it concerns `apps`.
     pub(super) fn status_of(
         &self,
-        deployment: &Deployment,
+        deployment: &RunningDeployment,
         apps: Vec<PathId>,
         may_view: MayView,
     ) -> api::Deployment {
@@ -87,7 +87,7 @@ impl Scheduler {
         release: Option<Timestamp>,
         waited: Duration,
         may_view: MayView,
-    ) -> Verdict {
+    ) -> AppVerdict {
         // The removal begins as soon as the other apps have succeeded.
         if release.is_none() && self.projects.is_pruned(id) {
             return (Succeeded, None);
@@ -124,7 +124,7 @@ impl Scheduler {
     }
 
     /// Fails if an app has the settings of the version `replaced` again.
-    fn judge_settings(&self, id: &PathId, replaced: Timestamp) -> Verdict {
+    fn judge_settings(&self, id: &PathId, replaced: Timestamp) -> AppVerdict {
         match (self.catalog.app(id), self.catalog.app_version(id, replaced)) {
             (Some(app), Some(former)) if app.same_definition(&former) => {
                 (Failed, Some(format!("{id}: the change of its settings was undone")))
@@ -134,7 +134,7 @@ impl Scheduler {
     }
 
     /// Returns the state of an app's newest release.
-    fn judge_release(&self, id: &PathId, may_view: MayView) -> Verdict {
+    fn judge_release(&self, id: &PathId, may_view: MayView) -> AppVerdict {
         let Some(workload) = self.workloads.get(id) else { return (Succeeded, None) };
         if let Some(reason) = &workload.releases().conditions.failure {
             return (Paused, Some(reason.clone()));
@@ -249,7 +249,7 @@ impl Scheduler {
 }
 
 /// A job that runs when it is created is deployed when a run has succeeded.
-fn judge_first_run(workload: &Workload) -> Verdict {
+fn judge_first_run(workload: &Workload) -> AppVerdict {
     let is_required = workload.app().mezzo.job.as_ref().is_some_and(Job::runs_when_created)
         && workload.runs().iter().all(|run| run.state != RunState::Succeeded);
     if !is_required || workload.runs().is_empty() {
@@ -262,9 +262,9 @@ fn judge_first_run(workload: &Workload) -> Verdict {
 }
 
 /// Returns the first of the verdicts that are furthest from success.
-fn worst(verdicts: impl IntoIterator<Item = Verdict>) -> Verdict {
+fn worst(verdicts: impl IntoIterator<Item = AppVerdict>) -> AppVerdict {
     let order = [Failed, Paused, Running, AwaitingPromotion, Succeeded];
-    let rank = |(state, reason): &Verdict| {
+    let rank = |(state, reason): &AppVerdict| {
         (order.iter().position(|other| other == state), reason.is_none())
     };
     verdicts.into_iter().min_by_key(rank).unwrap_or((Succeeded, None))

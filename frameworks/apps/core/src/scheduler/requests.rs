@@ -20,11 +20,11 @@ use crate::instance::Phase;
 use crate::plan::{
     Basis, CarryOver, Draft, Harms, ImageChoice, MissingImage, ProjectMounts, ReleasePlan, Removal,
 };
-use crate::projects::Record;
+use crate::projects::ReleaseRecord;
 use crate::workload::Workload;
 use crate::{
-    Change, Command, Deployment, DeploymentId, Error, Event, Goal, ImageError, Immovable, Instance,
-    InstanceId, OperationPlan, OperationRequest, Plan, Request, Source, Transition,
+    Change, Command, DeploymentId, Error, Event, Goal, ImageError, Immovable, Instance, InstanceId,
+    OperationPlan, OperationRequest, Plan, Request, RunningDeployment, Source, Transition,
 };
 use crate::{sets, transfers};
 
@@ -232,7 +232,7 @@ impl Scheduler {
 
     /// Returns the numbered release that a plan replaces only by force, because it is making
     /// progress. A request may always undo a release as a whole.
-    pub(super) fn blocking_release(&self, plan: &Plan) -> Option<&Record> {
+    pub(super) fn blocking_release(&self, plan: &Plan) -> Option<&ReleaseRecord> {
         let release = plan.numbered_release()?;
         if !plan.is_native || release.returns_to.is_some() {
             return None;
@@ -566,7 +566,7 @@ impl Scheduler {
         projects.begin(&plan, workloads, &mut cx.store);
         catalog.commit(&plan, cx, |id| {
             let running = workloads.get(id).into_iter().flat_map(Workload::versions);
-            let plans = deployments.of(id).map(Deployment::plan).into_iter().chain([&plan]);
+            let plans = deployments.of(id).map(RunningDeployment::plan).into_iter().chain([&plan]);
             let planned = plans.flat_map(|plan| plan.apps[id].versions()).flatten();
             running.chain(planned).chain(projects.versions(id)).collect()
         });

@@ -15,12 +15,14 @@ use mezzo_apps_model::{App, OnFailure, PathId, Timestamp};
 
 use super::Scheduler;
 use crate::chronicle::failures;
-use crate::inspection::{FailedRelease, Findings, Inspection, Step, Writer};
+use crate::inspection::{
+    FailedRelease, InspectedWriter, Inspection, InspectionFindings, InspectionStep,
+};
 use crate::plan::{Draft, MissingImage, ProjectReturn, ReleasePlan};
-use crate::projects::{Reaction, Record, Undo};
+use crate::projects::{Reaction, ReleaseRecord, Undo};
 use crate::timers::Timer;
 use crate::workload::Workload;
-use crate::{Deployment, DeploymentId, Error, Plan};
+use crate::{DeploymentId, Error, Plan, RunningDeployment};
 
 /// Time in which an app with data may not answer its clients yet. Without a health check, it counts
 /// as ready as soon as it has started.
@@ -47,7 +49,7 @@ impl Scheduler {
 
         let nothing = || Error::NothingToRollBack(id.clone());
         let releases = self.workloads.get(id).ok_or_else(nothing)?.releases();
-        let running = self.deployments.of(id).map(Deployment::plan);
+        let running = self.deployments.of(id).map(RunningDeployment::plan);
         if running.is_some_and(|plan| plan.apps[id].restores.is_some()) {
             return Err(Error::RollingBack(id.clone()));
         }
@@ -77,7 +79,7 @@ impl Scheduler {
         };
         let way_back = self.projects.history(&project).way_back(number)?;
         let target = ReleaseId { project, number };
-        self.project_return(target, &way_back, with_data, &Findings::default())?
+        self.project_return(target, &way_back, with_data, &InspectionFindings::default())?
             .write(draft, release)?;
 
         let mut returning = way_back.keys().filter(|id| !release.stayed.contains_key(id));
@@ -88,11 +90,11 @@ impl Scheduler {
     /// restarts.
     pub(super) fn default_target(&self, project: &PathId, with_data: bool) -> Result<u64, Error> {
         let history = self.projects.history(project);
-        let is_settled = history.newest().is_some_and(Record::has_succeeded);
+        let is_settled = history.newest().is_some_and(ReleaseRecord::has_succeeded);
         for number in history.default_targets(with_data) {
             let target = ReleaseId { project: project.clone(), number };
             let way_back = history.way_back(number)?;
-            let findings = Findings::default();
+            let findings = InspectionFindings::default();
             let back = self.project_return(target, &way_back, with_data, &findings)?;
             if !is_settled || !back.has_arrived() {
                 return Ok(number);
@@ -106,7 +108,7 @@ impl Scheduler {
         target: ReleaseId,
         way_back: &'a BTreeMap<PathId, Undo>,
         with_data: bool,
-        findings: &'a Findings,
+        findings: &'a InspectionFindings,
     ) -> Result<ProjectReturn<'a>, Error> {
         ProjectReturn::new(target, way_back, with_data, findings, &self.catalog, &self.workloads)
     }
@@ -144,16 +146,16 @@ impl Scheduler {
 
         let subjects = self.kept_back_by_data(workload, failed.is_only_unhealthy);
         if subjects.is_empty() {
-            return self.react(failed, &Findings::default());
+            return self.react(failed, &InspectionFindings::default());
         }
 
-        let release = self.projects.open_release(id).map(Record::id);
+        let release = self.projects.open_release(id).map(ReleaseRecord::id);
         let candidates = self.writers_beside(id);
         let inspection =
             Inspection::new(failed, release, candidates, &subjects, &self.workloads, &mut self.cx);
         // Such an inspection, for example of a held app, would begin again without end.
         if self.is_overtaken(&inspection) {
-            return self.react(inspection.failed, &Findings::default());
+            return self.react(inspection.failed, &InspectionFindings::default());
         }
 
         for member in &inspection.members {
@@ -164,7 +166,7 @@ impl Scheduler {
 
     /// Returns the numbered release that is to blame for an app's failure, because it has given new
     /// code to that app.
-    fn blamed_release(&self, workload: &Workload) -> Option<&Record> {
+    fn blamed_release(&self, workload: &Workload) -> Option<&ReleaseRecord> {
         let record = self.projects.open_release(workload.id())?;
         (is_new(workload) && record.pending.contains(workload.id())).then_some(record)
     }
@@ -190,7 +192,7 @@ impl Scheduler {
 
         let mut apps = BTreeSet::from_iter(has_used_data.then(|| workload.id().clone()));
         if let Some(record) = self.blamed_release(workload).filter(|record| record.can_return()) {
-            let findings = Findings::default();
+            let findings = InspectionFindings::default();
             let back =
                 self.project_return(self.state_before(record), &record.undo, false, &findings);
             apps.extend(back.iter().flat_map(ProjectReturn::staying_for_data));
@@ -199,7 +201,7 @@ impl Scheduler {
     }
 
     /// Returns the apps that were changed together with an app, and which of them are writers.
-    fn writers_beside(&self, id: &PathId) -> BTreeMap<PathId, Option<Writer>> {
+    fn writers_beside(&self, id: &PathId) -> BTreeMap<PathId, Option<InspectedWriter>> {
         let planned = self.deployments.of(id).into_iter().flat_map(|running| &running.plan().apps);
         let mut earlier = BTreeMap::from_iter(planned.map(|(id, app)| (id, app.stable.clone())));
         // A deployment loses the apps that are complete when another of its apps fails.
@@ -208,7 +210,7 @@ impl Scheduler {
             earlier.insert(id, version.and_then(|version| self.catalog.app_version(id, version)));
         }
 
-        let writer = |id, earlier| Writer::of(self.workloads.get(id)?, earlier);
+        let writer = |id, earlier| InspectedWriter::of(self.workloads.get(id)?, earlier);
         earlier.into_iter().map(|(id, earlier)| (id.clone(), writer(id, earlier))).collect()
     }
 
@@ -227,9 +229,9 @@ impl Scheduler {
             };
 
             match step {
-                Some(Step::Wait) => continue,
-                Some(Step::Choose) => self.stop_returning_writers(position),
-                Some(Step::Conclude) => {
+                Some(InspectionStep::Wait) => continue,
+                Some(InspectionStep::Choose) => self.stop_returning_writers(position),
+                Some(InspectionStep::Conclude) => {
                     let inspection = self.end_inspection(position);
                     let findings = inspection.findings();
                     self.react(inspection.failed, &findings);
@@ -247,7 +249,7 @@ impl Scheduler {
         let FailedRelease { app, release, .. } = &inspection.failed;
         !self.is_pending(app)
             || self.catalog.app(app).is_none_or(|app| app.config_version() != *release)
-            || self.projects.open_release(app).map(Record::id) != inspection.release
+            || self.projects.open_release(app).map(ReleaseRecord::id) != inspection.release
             || !inspection.is_current(&self.workloads, &self.cx)
     }
 
@@ -273,7 +275,11 @@ impl Scheduler {
     }
 
     /// Returns the apps that would leave their releases if these findings were final.
-    fn returning_apps(&self, failed: &FailedRelease, findings: &Findings) -> BTreeSet<PathId> {
+    fn returning_apps(
+        &self,
+        failed: &FailedRelease,
+        findings: &InspectionFindings,
+    ) -> BTreeSet<PathId> {
         let id = &failed.app;
         let deployment = self.deployments.of(id);
         let (Some(deployment), Some(workload)) = (deployment, self.workloads.get(id)) else {
@@ -295,7 +301,7 @@ impl Scheduler {
     }
 
     /// Takes back as much of a failed release as the `findings` about its data allow.
-    fn react(&mut self, failed: FailedRelease, findings: &Findings) {
+    fn react(&mut self, failed: FailedRelease, findings: &InspectionFindings) {
         let keeps_running = failed.keeps_running(findings);
         let FailedRelease { app: ref id, release, mut reason, task, .. } = failed;
         let Some(deployment) = self.deployments.of(id) else { return };
@@ -371,16 +377,16 @@ impl Scheduler {
     }
 
     /// Returns the release to which a failed release returns.
-    fn state_before(&self, record: &Record) -> ReleaseId {
+    fn state_before(&self, record: &ReleaseRecord) -> ReleaseId {
         let ReleaseId { project, number } = record.id();
         ReleaseId { number: self.projects.history(&project).state_before(number), project }
     }
 
     fn plan_automatic_return(
         &self,
-        record: &Record,
-        failed: &Deployment,
-        findings: &Findings,
+        record: &ReleaseRecord,
+        failed: &RunningDeployment,
+        findings: &InspectionFindings,
     ) -> Result<Plan, Error> {
         let message = Some(format!("release {} has failed", record.release.number));
         let mut draft = Draft::new(&self.catalog, &self.cx.config, self.cx.time());
@@ -399,7 +405,13 @@ impl Scheduler {
     }
 
     /// Pauses, rolls back or ends the deployment of one app.
-    fn fail_alone(&mut self, id: &PathId, mut reason: String, pauses: bool, findings: &Findings) {
+    fn fail_alone(
+        &mut self,
+        id: &PathId,
+        mut reason: String,
+        pauses: bool,
+        findings: &InspectionFindings,
+    ) {
         let Some(deployment) = self.deployments.of(id) else { return };
         let Some(workload) = self.workloads.get(id) else { return };
         let failed = deployment.plan().id;
@@ -442,7 +454,7 @@ impl Scheduler {
     /// its route now belongs to another role.
     fn plan_automatic_rollback(
         &self,
-        failed: &Deployment,
+        failed: &RunningDeployment,
         workload: &Workload,
     ) -> Result<Option<Plan>, Error> {
         // Adopted instances may be newer than the stable definition.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::Scheduler;
 use crate::Plan;
-use crate::catalog::Verdict;
+use crate::catalog::RouteVerdict;
 
 impl Scheduler {
     /// Gives routes to the apps that were stored before the scheduler had its `haproxy_group`. Call
@@ -28,7 +28,7 @@ impl Scheduler {
             }
         }
 
-        for Verdict { app, route, refusal, .. } in self.catalog.review_routes(&apps) {
+        for RouteVerdict { app, route, refusal, .. } in self.catalog.review_routes(&apps) {
             if let Some(error) = refusal.or_else(|| self.catalog.routes.check_port(&route).err()) {
                 warnings.push(format!("{} is not published at {route}, which {error}", app.id));
             }

@@ -14,13 +14,13 @@ use mezzo_types::{AgentId, FrameworkId, Now};
 
 use super::Scheduler;
 use crate::impact::Forecast;
-use crate::projects::Record;
-use crate::sets::Report;
+use crate::projects::ReleaseRecord;
+use crate::sets::MountReport;
 use crate::volume_writers::Writer;
 use crate::workload::{Workload, counted};
 use crate::{
-    Catalog, Deployment, DeploymentId, Error, Failure, ImageAgents, Instance, InstanceId, Listing,
-    Plan, QueueEntry,
+    Catalog, DeploymentId, Error, Failure, ImageAgents, Instance, InstanceId, Listing, Plan,
+    QueueEntry, RunningDeployment,
 };
 
 impl Scheduler {
@@ -304,21 +304,21 @@ impl Scheduler {
             .iter()
             .find(|record| record.release.time == plan.version);
         let joined = || plan.named().find_map(|id| self.projects.open_release(id));
-        started.or_else(joined).map(Record::id)
+        started.or_else(joined).map(ReleaseRecord::id)
     }
 
     /// Returns the running deployments.
-    pub fn deployments(&self) -> impl Iterator<Item = &Deployment> {
+    pub fn deployments(&self) -> impl Iterator<Item = &RunningDeployment> {
         self.deployments.iter()
     }
 
     /// Returns a running deployment.
-    pub fn deployment(&self, id: DeploymentId) -> Option<&Deployment> {
+    pub fn deployment(&self, id: DeploymentId) -> Option<&RunningDeployment> {
         self.deployments.get(id)
     }
 
     /// Returns the deployment that has locked an app.
-    pub fn deployment_of(&self, app: &PathId) -> Option<&Deployment> {
+    pub fn deployment_of(&self, app: &PathId) -> Option<&RunningDeployment> {
         self.deployments.of(app)
     }
 
@@ -635,7 +635,7 @@ impl Scheduler {
         self.volume_report(id)?.obstacle(self.queue.rejections(id))
     }
 
-    fn volume_report(&self, id: &PathId) -> Option<Report<'_>> {
+    fn volume_report(&self, id: &PathId) -> Option<MountReport<'_>> {
         self.sets.report(self.workloads.get(id)?, &self.cx)
     }
 

@@ -15,7 +15,9 @@ use super::VolumeSet;
 use super::user::User;
 use crate::context::Context;
 use crate::offer::Offer;
-use crate::project_volumes::{PROJECT_VOLUMES_MAX, Stage, VolumeWait, disk_demand, standing_for};
+use crate::project_volumes::{
+    PROJECT_VOLUMES_MAX, VolumeStage, VolumeWait, disk_demand, standing_for,
+};
 use crate::rooms::{Room, RoomId, Size, demand_outside_room};
 use crate::timers::Timer;
 use crate::workload::check_machine;
@@ -55,12 +57,12 @@ pub(crate) enum Ban {
     Storage,
 }
 
-struct NewVolume {
+struct MissingVolume {
     standing: VolumeStanding,
     fixed_mb: Option<u64>,
 }
 
-impl NewVolume {
+impl MissingVolume {
     fn size_mb(&self) -> u64 {
         self.fixed_mb.unwrap_or(INITIAL_SIZE_MB)
     }
@@ -73,7 +75,7 @@ pub(crate) struct Creation<'a> {
     pub app: &'a Arc<App>,
     /// The agent of the set's other volumes.
     pub home: Option<AgentProfile>,
-    volumes: BTreeMap<VolumeKey, NewVolume>,
+    volumes: BTreeMap<VolumeKey, MissingVolume>,
 }
 
 impl<'a> Creation<'a> {
@@ -110,7 +112,8 @@ impl<'a> Creation<'a> {
                 if let Err(VolumeWait::Missing(key)) = cx.volumes.resolve(app, mount, *index)
                     && first.get_or_insert(app).role == app.role
                 {
-                    let volume = NewVolume { standing: standing_for(app), fixed_mb: mount.size };
+                    let volume =
+                        MissingVolume { standing: standing_for(app), fixed_mb: mount.size };
                     volumes.entry(key).or_insert(volume);
                 }
             }
@@ -230,7 +233,7 @@ impl<'a> Creation<'a> {
         let labels = cx.engine.labels(&(&room).into());
         match offer.pool().select_reservable(&demand, &labels) {
             Ok(_) => {
-                let new_mb = self.volumes.values().map(NewVolume::size_mb).sum();
+                let new_mb = self.volumes.values().map(MissingVolume::size_mb).sum();
                 mismatches.extend(check_share(&self.app.role, new_mb, offer, cx));
             }
             Err(shortage) => mismatches.extend(shortage),
@@ -276,7 +279,7 @@ pub(crate) fn request_volume(
     offer: &mut Offer,
     cx: &mut Context,
 ) -> Result<(), Vec<Mismatch>> {
-    volume.stage = Stage::Requested;
+    volume.stage = VolumeStage::Requested;
     volume.missing_since_ns = Some(cx.now.mono_ns);
     offer.create_volume(&volume, cx)?;
 

@@ -24,7 +24,7 @@ struct Wish {
 }
 
 #[derive(Default)]
-pub(super) struct Project {
+pub(super) struct ProjectSets {
     id: PathId,
     users: BTreeMap<PathId, User>,
     sets: Vec<VolumeSet>,
@@ -38,9 +38,9 @@ pub(super) struct Project {
     awaited_roles: BTreeSet<String>,
 }
 
-impl Project {
-    pub fn new(id: PathId) -> Project {
-        Project { id, ..Project::default() }
+impl ProjectSets {
+    pub fn new(id: PathId) -> ProjectSets {
+        ProjectSets { id, ..ProjectSets::default() }
     }
 
     pub fn users(&self) -> &BTreeMap<PathId, User> {

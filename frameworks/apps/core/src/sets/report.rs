@@ -5,7 +5,7 @@ use mezzo_toolkit::{AgentProfile, Demand, Mismatch, Rejections, mark_gone_advice
 use mezzo_types::Quantities;
 
 use super::creation::Creation;
-use super::project::Project;
+use super::project::ProjectSets;
 use super::user::User;
 use crate::Instance;
 use crate::context::Context;
@@ -15,14 +15,14 @@ use crate::rooms::{RoomId, Size};
 use crate::workload::Workload;
 
 /// The state of an app that mounts volumes.
-pub(crate) struct Report<'a> {
-    pub(super) project: &'a Project,
+pub(crate) struct MountReport<'a> {
+    pub(super) project: &'a ProjectSets,
     pub(super) user: &'a User,
     pub(super) workload: &'a Workload,
     pub(super) cx: &'a Context,
 }
 
-impl<'a> Report<'a> {
+impl<'a> MountReport<'a> {
     /// Returns the reason why the app's tasks may run on the wrong volume, and cannot start again.
     pub fn doubt(&self) -> Option<VolumeWait> {
         let mut keys = self.user.members().flat_map(|(app, index)| app.volume_keys(index));

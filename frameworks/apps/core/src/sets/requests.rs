@@ -11,7 +11,7 @@ use mezzo_toolkit::AgentProfile;
 
 use super::Sets;
 use crate::context::Context;
-use crate::project_volumes::Stage;
+use crate::project_volumes::VolumeStage;
 use crate::workloads::Workloads;
 use crate::{
     Error, Irreplaceable, Listing, ProjectVolume, VolumeError, VolumeId, VolumeStanding, successors,
@@ -60,7 +60,7 @@ pub(crate) fn keep(
     }
 
     for ProjectVolume { id, key, role, agent, .. } in chosen.into_values() {
-        cx.volumes.make_current(&id, Stage::Reinstated, &mut cx.store);
+        cx.volumes.make_current(&id, VolumeStage::Reinstated, &mut cx.store);
         cx.histories.edit(&id, &mut cx.store, |history| history.is_chosen = true);
         successors::rule_out(&id, &role, cx);
         stop_users(&[key].into(), Some(&agent), sets, workloads, cx);

@@ -7,8 +7,8 @@ use mezzo_toolkit::Mismatch;
 use mezzo_types::ResourceName;
 
 use super::misfit::{Closest, field_of_resource};
-use super::step::{Kind, Step};
-use super::{Listing, Service};
+use super::step::{Step, StepKind};
+use super::{Listing, PlannedApp};
 use crate::context::Context;
 use crate::quota::Shortage;
 use crate::workload::may_preempt_anywhere;
@@ -19,7 +19,7 @@ const WARNINGS_MAX: usize = 20;
 const NO_AGENT: &str = "no agent is connected";
 
 /// The reason why a step cannot be carried out.
-pub(super) enum Cause {
+pub(super) enum ObstacleCause {
     Agents(Closest),
     Quota(Shortage),
     /// The guarantees of other roles keep this resource.
@@ -52,7 +52,7 @@ enum Reason {
     Quota(Shortage),
 }
 
-pub(crate) struct Findings {
+pub(crate) struct TrialFindings {
     obstacles: Vec<Obstacle>,
     /// True if some steps were not tried, because the trial had used up its checks.
     pub(super) is_incomplete: bool,
@@ -62,10 +62,10 @@ pub(crate) struct Findings {
     may_preempt: bool,
 }
 
-impl Findings {
-    pub(super) fn new(services: &[Service], listing: &Listing, cx: &Context) -> Findings {
+impl TrialFindings {
+    pub(super) fn new(services: &[PlannedApp], listing: &Listing, cx: &Context) -> TrialFindings {
         let changed = services.iter().filter(|service| service.is_changed);
-        Findings {
+        TrialFindings {
             obstacles: Vec::new(),
             is_incomplete: false,
             changed: changed.map(|service| service.app.id.clone()).collect(),
@@ -75,7 +75,7 @@ impl Findings {
     }
 
     /// Adds the obstacles of a step. `is_lasting` says that the agents had no tasks.
-    pub(super) fn add(&mut self, step: &Step, cause: Cause, is_lasting: bool) {
+    pub(super) fn add(&mut self, step: &Step, cause: ObstacleCause, is_lasting: bool) {
         let is_changed = step.instances.iter().any(|(app, _)| self.changed.contains(&app.id));
         let wait = |field, reason, remedy: Option<&str>| Obstacle {
             app: step.app.id.clone(),
@@ -87,21 +87,21 @@ impl Findings {
         };
 
         let mut obstacles = match cause {
-            Cause::Agents(closest) if closest.misfits.is_empty() => {
+            ObstacleCause::Agents(closest) if closest.misfits.is_empty() => {
                 let text = if step.home.is_some() { "that agent is unreachable" } else { NO_AGENT };
                 vec![wait("", Reason::Text(text.to_owned()), Some("check `mezzo agents`"))]
             }
-            Cause::Agents(closest) => self.of_agents(step, &closest, is_lasting),
-            Cause::Quota(shortage) => {
+            ObstacleCause::Agents(closest) => self.of_agents(step, &closest, is_lasting),
+            ObstacleCause::Quota(shortage) => {
                 let field = field_of_resource(shortage.resource());
                 let remedy = "ask for less, or have the limit raised with `mezzo quota set`";
                 vec![wait(field, Reason::Quota(shortage), Some(remedy))]
             }
-            Cause::Withheld(resource) => {
+            ObstacleCause::Withheld(resource) => {
                 let text = format!("the guarantees of other roles keep the free {resource}");
                 vec![wait(field_of_resource(&resource), Reason::Text(text), Some("add an agent"))]
             }
-            Cause::Ban(text) => {
+            ObstacleCause::Ban(text) => {
                 vec![Obstacle { severity: Severity::Warning, ..wait("", Reason::Text(text), None) }]
             }
         };
@@ -110,7 +110,7 @@ impl Findings {
             if !is_changed {
                 obstacle.severity = Severity::Warning;
             }
-            if step.kind == Kind::StartFirst
+            if step.kind == StepKind::StartFirst
                 && !is_lasting
                 && let Some(remedy) = &mut obstacle.remedy
             {
@@ -209,7 +209,7 @@ fn describe_never(step: &Step) -> String {
 
 fn describe_wait(step: &Step) -> String {
     let mut verdict = "would wait".to_owned();
-    if step.kind == Kind::StartFirst {
+    if step.kind == StepKind::StartFirst {
         verdict += " to start beside its old instance";
     }
     if let Some(home) = step.home {

@@ -27,7 +27,7 @@ use crate::workload::{check_machine, tied_groups};
 pub(crate) type Places = BTreeMap<AgentId, u32>;
 
 /// An agent that suits the gang, given room and a place within the constraints.
-struct Candidate {
+struct SuitedAgent {
     /// The resources that the gang could have now.
     free: OfferPool,
     /// The resources that the gang gets if it waits long enough.
@@ -78,7 +78,7 @@ impl<'a> GangTrial<'a> {
 
             if mismatches.is_empty() {
                 let pool = offer.pool();
-                candidates.push(Candidate { free: pool.clone(), attainable: pool.clone() });
+                candidates.push(SuitedAgent { free: pool.clone(), attainable: pool.clone() });
             } else {
                 self.rejections.record(offer.agent(), mismatches);
             }
@@ -126,7 +126,7 @@ impl<'a> GangTrial<'a> {
             if self.count_fitting(&attainable) < self.count_fitting(empty.pool()) {
                 self.occupied.push(offer.agent().name().to_owned());
             }
-            candidates.push(Candidate { free: offer.pool().clone(), attainable });
+            candidates.push(SuitedAgent { free: offer.pool().clone(), attainable });
         }
         self.place(&candidates)
     }
@@ -168,7 +168,7 @@ impl<'a> GangTrial<'a> {
         mismatches
     }
 
-    fn place(mut self, candidates: &[Candidate]) -> Result<Places, GangMisfit> {
+    fn place(mut self, candidates: &[SuitedAgent]) -> Result<Places, GangMisfit> {
         let count = |places: &Places| places.values().sum::<u32>();
         let mut best = Places::new();
         for group in tied_groups(self.app, candidates, |&member| member.free.agent()) {
@@ -194,7 +194,7 @@ impl<'a> GangTrial<'a> {
     }
 
     /// Places as many tasks as possible: first on free resources, then on attainable resources.
-    fn spread(&mut self, group: &[&Candidate]) -> Places {
+    fn spread(&mut self, group: &[&SuitedAgent]) -> Places {
         let GangTrial { app, size, task, rejections, .. } = self;
         let mut placement =
             Placement::new([app.plain_constraints(), app.pattern_constraints()].concat());

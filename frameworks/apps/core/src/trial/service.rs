@@ -16,7 +16,7 @@ use crate::{Catalog, Goal, Instance, Plan, Transition};
 const INSTANCES_MAX: usize = PROJECT_VOLUMES_MAX;
 
 /// An app as a plan would leave it.
-pub(crate) struct Service<'a> {
+pub(crate) struct PlannedApp<'a> {
     pub(super) app: &'a Arc<App>,
     /// The stored definition.
     pub(super) old: Option<&'a Arc<App>>,
@@ -39,7 +39,7 @@ pub(crate) struct Service<'a> {
     pub(super) surplus: Vec<&'a Instance>,
 }
 
-impl<'a> Service<'a> {
+impl<'a> PlannedApp<'a> {
     /// Returns the apps of the plan and of its file. Omits held apps, whose instances are unknown,
     /// and whose definitions may be needed to end the hold.
     pub fn all(
@@ -47,7 +47,7 @@ impl<'a> Service<'a> {
         catalog: &'a Catalog,
         workloads: &'a Workloads,
         cx: &Context,
-    ) -> Vec<Service<'a>> {
+    ) -> Vec<PlannedApp<'a>> {
         let mut ids = BTreeSet::from_iter(plan.apps.keys().chain(plan.named()));
         for id in plan.pruned() {
             ids.remove(id);
@@ -59,7 +59,7 @@ impl<'a> Service<'a> {
             let old = catalog.app(id);
             let new = transition.map_or(old, |transition| transition.new.as_ref());
             let Some(app) = new.or(old) else { continue };
-            let mut service = Service {
+            let mut service = PlannedApp {
                 app,
                 old,
                 is_changed: new.is_some() && transition.is_some_and(adds_tasks),
@@ -155,7 +155,7 @@ impl<'a> Service<'a> {
 }
 
 /// Sets `awaits_run` for the direct and indirect dependents of the jobs that run with the plan.
-fn mark_dependents_of_runs(services: &mut [Service]) {
+fn mark_dependents_of_runs(services: &mut [PlannedApp]) {
     let mut dependents: BTreeMap<PathId, Vec<usize>> = BTreeMap::new();
     let mut pending = Vec::new();
     for (position, service) in services.iter().enumerate() {

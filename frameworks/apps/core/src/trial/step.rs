@@ -8,7 +8,7 @@ use mezzo_apps_model::{App, PathId};
 use mezzo_toolkit::{AgentProfile, Demand};
 use mezzo_types::{AgentId, Quantities, Ranges, Resource, ResourceName, Resources, Scalar, Value};
 
-use super::{Listing, Service};
+use super::{Listing, PlannedApp};
 use crate::Instance;
 use crate::context::Context;
 use crate::plan::CarryOver;
@@ -16,7 +16,7 @@ use crate::rooms::{RoomId, Size, without_room};
 use crate::sets::{Creation, VolumeSet};
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Kind {
+pub(super) enum StepKind {
     /// A replacement that may use the resources of its old instance.
     StopFirst,
     /// The first instances of their indexes.
@@ -38,7 +38,7 @@ pub(super) struct Holding {
 pub(super) struct Step<'a> {
     /// The app that answers for the step as a whole.
     pub app: &'a Arc<App>,
-    pub kind: Kind,
+    pub kind: StepKind,
     /// True if the step takes its resources only after the runs. A room never waits for a run.
     awaits_run: bool,
     /// The instances that need the same agent.
@@ -51,7 +51,7 @@ pub(super) struct Step<'a> {
 
 impl<'a> Step<'a> {
     pub fn all(
-        services: &'a [Service<'a>],
+        services: &'a [PlannedApp<'a>],
         sets: &'a [VolumeSet],
         carry_over: &'a CarryOver,
         listing: &Listing,
@@ -93,14 +93,14 @@ impl<'a> Step<'a> {
         steps
     }
 
-    fn of_instance(service: &Service<'a>, old: Option<&Instance>) -> Step<'a> {
+    fn of_instance(service: &PlannedApp<'a>, old: Option<&Instance>) -> Step<'a> {
         let app = service.app;
         let kind = match old {
-            _ if service.runs_later() => Kind::Later,
-            _ if app.mezzo.job.is_some() => Kind::Run,
-            Some(old) if service.starts_before_stop_of(old) => Kind::StartFirst,
-            Some(_) => Kind::StopFirst,
-            None => Kind::Add,
+            _ if service.runs_later() => StepKind::Later,
+            _ if app.mezzo.job.is_some() => StepKind::Run,
+            Some(old) if service.starts_before_stop_of(old) => StepKind::StartFirst,
+            Some(_) => StepKind::StopFirst,
+            None => StepKind::Add,
         };
         let old = old.map(|old| Holding {
             agent: old.agent.id.clone(),
@@ -109,7 +109,7 @@ impl<'a> Step<'a> {
         Step {
             app,
             kind,
-            awaits_run: service.awaits_run && kind != Kind::Run,
+            awaits_run: service.awaits_run && kind != StepKind::Run,
             instances: vec![(app, app.demand())],
             home: None,
             creation: None,
@@ -119,7 +119,7 @@ impl<'a> Step<'a> {
 
     /// Returns the step of an instance that has volumes. Its share of the room counts as free.
     fn at_home(
-        service: &Service<'a>,
+        service: &PlannedApp<'a>,
         index: u32,
         home: &'a AgentProfile,
         listing: &Listing,
@@ -143,7 +143,7 @@ impl<'a> Step<'a> {
         let starts_first = old.is_some_and(|old| service.starts_before_stop_of(old));
         Step {
             app: service.app,
-            kind: if starts_first { Kind::StartFirst } else { Kind::StopFirst },
+            kind: if starts_first { StepKind::StartFirst } else { StepKind::StopFirst },
             awaits_run: false,
             instances: vec![(service.app, service.app.demand())],
             home: Some(home),
@@ -157,7 +157,7 @@ impl<'a> Step<'a> {
         let demand = Demand { disk_mb: disk_mb(&creation), ..Size::default().demand(&app.role) };
         Step {
             app,
-            kind: Kind::Add,
+            kind: StepKind::Add,
             awaits_run: false,
             instances: vec![(app, demand)],
             home: Some(home),
@@ -171,7 +171,7 @@ impl<'a> Step<'a> {
     fn of_new_set(
         set: &'a VolumeSet,
         creation: Creation<'a>,
-        services: &BTreeMap<&PathId, &Service>,
+        services: &BTreeMap<&PathId, &PlannedApp>,
     ) -> Step<'a> {
         let mut instances = Vec::from_iter(set.members.iter().map(|(app, _)| (app, app.demand())));
         instances.sort_by_key(|(_, demand)| Reverse(demand.mem_mb));
@@ -196,7 +196,7 @@ impl<'a> Step<'a> {
         });
 
         let runs_now = members.iter().any(|service| service.is_tried() && !service.runs_later());
-        let kind = if runs_now { Kind::Add } else { Kind::Later };
+        let kind = if runs_now { StepKind::Add } else { StepKind::Later };
         Step {
             app: creation.app,
             kind,
@@ -219,7 +219,7 @@ impl<'a> Step<'a> {
     pub fn urgency(&self) -> impl Ord + use<> {
         let is_unconstrained = self.instances.iter().all(|(app, _)| app.constraints.is_empty());
         let mem_mb = self.quantities().get(&ResourceName::MEM);
-        let size = ((self.kind == Kind::StartFirst).then_some(mem_mb), Reverse(mem_mb));
+        let size = ((self.kind == StepKind::StartFirst).then_some(mem_mb), Reverse(mem_mb));
         let stage = (self.awaits_run, self.home.is_none(), self.kind);
         (stage, is_unconstrained, self.creation.is_none(), size)
     }

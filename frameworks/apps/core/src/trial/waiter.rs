@@ -10,7 +10,7 @@ use crate::quota::{Quotas, Shortage};
 
 /// The part that the reservation has in the wait of a task.
 #[derive(Clone, Copy, PartialEq)]
-pub(crate) enum Verdict {
+pub(crate) enum WaitVerdict {
     /// The task could not start even without the reservation.
     Unaffected,
     /// The task could start only without the reservation.
@@ -35,7 +35,7 @@ impl<'a> WaiterTrial<'a> {
 
     /// Tries a task on all agents. A reservation on one agent can block a task on another agent,
     /// because it counts against quotas.
-    pub fn judge(&mut self, task: &WaitingTask) -> Verdict {
+    pub fn judge(&mut self, task: &WaitingTask) -> WaitVerdict {
         let Listing { agents, quotas, .. } = self.listing;
         let agents = match &task.agent {
             Some(id) => self.listing.agent(&AgentId::from(id.as_str())).map(std::slice::from_ref),
@@ -45,10 +45,14 @@ impl<'a> WaiterTrial<'a> {
         let may_evict = task.preempt
             && quotas.guarantees_against(&task.role, UNRESERVED_ROLE, &task.quantities());
 
-        let mut verdict = Verdict::Unaffected;
+        let mut verdict = WaitVerdict::Unaffected;
         for agent in agents.into_iter().flatten() {
             let Some(checks_left) = self.checks_left.checked_sub(1) else {
-                return if verdict == Verdict::Blocked { verdict } else { Verdict::Unexplained };
+                return if verdict == WaitVerdict::Blocked {
+                    verdict
+                } else {
+                    WaitVerdict::Unexplained
+                };
             };
             self.checks_left = checks_left;
 
@@ -60,9 +64,9 @@ impl<'a> WaiterTrial<'a> {
                 && suits(&AgentProfile::of(&agent.empty_offer(&task.role)))
             {
                 if fits(task, resources, quotas) {
-                    return Verdict::Unexplained;
+                    return WaitVerdict::Unexplained;
                 }
-                verdict = Verdict::Blocked;
+                verdict = WaitVerdict::Blocked;
             }
         }
         verdict

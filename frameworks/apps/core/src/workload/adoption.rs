@@ -8,14 +8,14 @@ use mezzo_types::{Resources, TaskId};
 use super::launch::is_waiting;
 use super::replacements::Replacements;
 use super::slots::SlotKey;
-use super::target::{Kind, Mark, is_active};
+use super::target::{Mark, WorkloadKind, is_active};
 use super::{Workload, counted};
 use crate::contest::Contest;
 use crate::context::Context;
-use crate::instance::{Phase, VolumeState};
+use crate::instance::{Phase, VolumeCreation};
 use crate::kept_volumes::KeptReservation;
 use crate::stray_instance::StrayInstance;
-use crate::{Goal, Instance, InstanceId, Misfit, Task, successors};
+use crate::{AdoptionMisfit, Goal, Instance, InstanceId, Task, successors};
 
 impl Workload {
     /// Distrusts the records of a backup. Their ports may belong to other tasks by now, and their
@@ -36,7 +36,7 @@ impl Workload {
         for id in self.instances.ids(|_| true) {
             cx.changed_instances.insert(id.clone());
             self.instances.edit(&id, cx, |instance| {
-                instance.volume_state = instance.volume_state.max(VolumeState::Reserved);
+                instance.volume_state = instance.volume_state.max(VolumeCreation::Reserved);
                 instance.task.was_routed = false;
                 instance.task.is_stop_requested = false;
                 if instance.task.state == TaskState::TaskRunning {
@@ -69,7 +69,12 @@ impl Workload {
     }
 
     /// Returns the reason why a stray cannot become an instance.
-    pub fn misfit(&self, id: &InstanceId, stray: &StrayInstance, cx: &Context) -> Option<Misfit> {
+    pub fn misfit(
+        &self,
+        id: &InstanceId,
+        stray: &StrayInstance,
+        cx: &Context,
+    ) -> Option<AdoptionMisfit> {
         let app = self.app();
         let is_defined = |name: &str| {
             if app.is_pod() {
@@ -93,21 +98,21 @@ impl Workload {
             (None, None) => !app.is_resident(),
         };
 
-        if self.kind() == Kind::Job {
-            Some(Misfit::Job)
+        if self.kind() == WorkloadKind::Job {
+            Some(AdoptionMisfit::Job)
         } else if stray.location.is_none() {
-            Some(Misfit::Unlisted)
+            Some(AdoptionMisfit::Unlisted)
         } else if !names.all(|(name, _)| is_defined(name)) {
-            Some(Misfit::Containers)
+            Some(AdoptionMisfit::Containers)
         } else if !has_defined_volumes {
-            Some(Misfit::Volumes)
+            Some(AdoptionMisfit::Volumes)
         } else {
             None
         }
     }
 
     /// Returns the hosts of two running instances that have the same index but different volumes.
-    pub fn rival_volumes(&self) -> Option<Misfit> {
+    pub fn rival_volumes(&self) -> Option<AdoptionMisfit> {
         self.instances().filter(|instance| instance.is_foreign && instance.is_resident()).find_map(
             |found| {
                 let slot = self.instances.slot((None, found.index)).iter();
@@ -115,7 +120,7 @@ impl Workload {
                 let [first, second, ..] = running[..] else { return None };
                 let tasks =
                     [first, second].map(|rival| (rival.task_id(), rival.agent.name().to_owned()));
-                Some(Misfit::Rivals(Box::new(tasks)))
+                Some(AdoptionMisfit::Rivals(Box::new(tasks)))
             },
         )
     }
@@ -154,7 +159,7 @@ impl Workload {
             role: app.role.clone(),
             agent: agent.clone(),
             disks: cx.engine.volumes_in(resources),
-            volume_state: VolumeState::Used,
+            volume_state: VolumeCreation::Used,
             precedence: precedence.unwrap_or(0),
             incarnation,
             is_replaced: false,
@@ -180,7 +185,7 @@ impl Workload {
     /// Describes the difference between the instances and the records, as the actions that an
     /// adoption takes.
     pub fn adoption_steps(&self) -> Vec<String> {
-        if self.kind() == Kind::Job {
+        if self.kind() == WorkloadKind::Job {
             let mut steps = Vec::new();
             if self.desired() > 0 && self.instances.counts().tasks == 0 {
                 steps.push("stop the active runs, which have no tasks".to_owned());
@@ -255,7 +260,7 @@ impl Workload {
 
     /// Accepts the running tasks as the app's instances.
     pub fn adopt(&mut self, cx: &mut Context) {
-        if self.kind() == Kind::Job {
+        if self.kind() == WorkloadKind::Job {
             if self.instances.counts().tasks == 0 {
                 self.record.runs.stop(&mut self.instances, Stop::Retire, cx);
             }

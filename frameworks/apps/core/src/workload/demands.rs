@@ -27,10 +27,10 @@ use mezzo_types::AgentId;
 
 use super::Workload;
 use super::places::{additional_room, kept_places, relaunch_obstacle};
-use super::target::{Kind, Mark};
+use super::target::{Mark, WorkloadKind};
 use crate::Instance;
 use crate::context::Context;
-use crate::instance::VolumeState;
+use crate::instance::VolumeCreation;
 use crate::queue::Need;
 use crate::rooms::RoomId;
 
@@ -53,7 +53,7 @@ impl Workload {
         let mut demands = Vec::new();
         if self.wants_any_agent(need, rejections, cx) {
             demands.extend(self.demands_on_any_agent(need, false, rejections, cx));
-        } else if self.kind() == Kind::PerAgent && self.bans(cx).is_empty() {
+        } else if self.kind() == WorkloadKind::PerAgent && self.bans(cx).is_empty() {
             // The scheduler knows only the agents that it was offered. Another agent may be full,
             // or on offer to an idle framework.
             demands.extend(self.demands_on_any_agent(need, true, rejections, cx));
@@ -70,7 +70,7 @@ impl Workload {
             }
         }
 
-        if need.count > 0 && self.kind() == Kind::Movable {
+        if need.count > 0 && self.kind() == WorkloadKind::Movable {
             for (_, agent) in kept_places(&self.instances).take(PLACE_DEMANDS_MAX) {
                 demands.extend(demand_on(&agent.id, &need.app.demand()));
             }
@@ -120,7 +120,7 @@ impl Workload {
         }
 
         if demands.iter().all(|demand| demand.agent_id.is_some()) {
-            self.kind() == Kind::PerAgent
+            self.kind() == WorkloadKind::PerAgent
         } else {
             // Only an offer shows that an excluded agent has gained a volume driver, a host path or
             // a setting.
@@ -153,9 +153,9 @@ impl Workload {
         cx: &Context,
     ) -> bool {
         let is_wanted = match self.kind() {
-            Kind::Movable | Kind::Job => need.count > 0 || need.unplaced.is_some(),
-            Kind::Resident => need.count > 0 && self.needs_new_volumes(),
-            Kind::PerAgent => self.desired() == 0 || self.knows_full_agent(rejections),
+            WorkloadKind::Movable | WorkloadKind::Job => need.count > 0 || need.unplaced.is_some(),
+            WorkloadKind::Resident => need.count > 0 && self.needs_new_volumes(),
+            WorkloadKind::PerAgent => self.desired() == 0 || self.knows_full_agent(rejections),
         };
         is_wanted && self.bans(cx).is_empty()
     }
@@ -191,7 +191,7 @@ impl Workload {
         }
         statement.constrain(&Placement::new(app.pattern_constraints()), desired);
 
-        if self.kind() == Kind::PerAgent {
+        if self.kind() == WorkloadKind::PerAgent {
             statement.exclude_agents(self.instances.occupancy().agents());
         }
         statement.exclude_agents(cx.engine.conditions().excluded_agents(&app.task_network()));
@@ -214,7 +214,7 @@ impl Workload {
         let preempt = cx.config.preempt && !only_spares && may_start && is_whole;
 
         let mut demands = Vec::new();
-        if self.kind() != Kind::PerAgent {
+        if self.kind() != WorkloadKind::PerAgent {
             demands.extend(statement.limit_offers(need.count, self.instances.placement(app)));
         }
 
@@ -222,7 +222,7 @@ impl Workload {
         // agent whose offer would be declined for a kept place, because the master remembers that.
         let mut avoided = self.failed_starts.avoided(cx.now);
         avoided.extend(cx.agents.with_foreign_places(self.id()));
-        if self.kind() == Kind::Job {
+        if self.kind() == WorkloadKind::Job {
             avoided.extend(cx.agents.with_foreign_gang(self.id()));
         }
         if preempt && !avoided.is_empty() {
@@ -276,5 +276,6 @@ fn may_lack_volumes(instance: &Instance, rejections: &Rejections) -> bool {
     let was_not_offered = rejections.iter().any(|(agent, rejection)| {
         *agent == instance.agent.id && rejection.mismatches == [Mismatch::Reservation]
     });
-    instance.is_resident() && (was_not_offered || instance.volume_state == VolumeState::Requested)
+    instance.is_resident()
+        && (was_not_offered || instance.volume_state == VolumeCreation::Requested)
 }

@@ -8,7 +8,7 @@ use mezzo_toolkit::Operator;
 
 use super::Workload;
 use super::delays::DelayChange;
-use super::target::{Kind, Mark};
+use super::target::{Mark, WorkloadKind};
 use crate::context::Context;
 use crate::timers::ShutdownStep;
 use crate::{Goal, Instance, InstanceId};
@@ -24,7 +24,7 @@ impl Workload {
             .target()
             .replacement()
             .is_some_and(|app| !self.has_given_up(app) && !app.has_mounts());
-        let can_move = has_task && self.kind() == Kind::Movable && may_launch;
+        let can_move = has_task && self.kind() == WorkloadKind::Movable && may_launch;
         if can_move {
             self.instances.edit(id, cx, |instance| instance.evacuating = true);
             self.instances.change_delays(DelayChange::ResetAll, cx);
@@ -40,7 +40,7 @@ impl Workload {
     pub fn shut_down(&mut self, id: &InstanceId, step: ShutdownStep, cx: &mut Context) {
         let must_stop = match step {
             // A job's task may still finish.
-            ShutdownStep::Start if self.kind() == Kind::Job => false,
+            ShutdownStep::Start if self.kind() == WorkloadKind::Job => false,
             ShutdownStep::Start => !self.evacuate(id, cx) || self.app().is_singleton(),
             ShutdownStep::StopUnplaced => {
                 let is_leaving =
@@ -63,20 +63,24 @@ impl Workload {
     pub fn pin(&self, instance: &Instance, cx: &Context) -> Option<String> {
         let reason = match self.kind() {
             _ if instance.is_idle() || instance.goal != Goal::Running => return None,
-            Kind::Resident => "its persistent volumes are on this agent",
+            WorkloadKind::Resident => "its persistent volumes are on this agent",
             _ if instance.has_task_in_room() => "the volumes of its project are on this agent",
-            Kind::PerAgent => "the app has one instance per agent",
-            Kind::Job if self.app().gang().is_some() => {
+            WorkloadKind::PerAgent => "the app has one instance per agent",
+            WorkloadKind::Job if self.app().gang().is_some() => {
                 "all tasks of the gang must stop and start again, also on other agents"
             }
-            Kind::Job => "the job's task must start again from the beginning",
-            Kind::Movable if cx.engine.holds.contains(self.id()) => "the app is held",
-            Kind::Movable if cx.config.disk_shortage.is_some() => {
+            WorkloadKind::Job => "the job's task must start again from the beginning",
+            WorkloadKind::Movable if cx.engine.holds.contains(self.id()) => "the app is held",
+            WorkloadKind::Movable if cx.config.disk_shortage.is_some() => {
                 "the leading master's disk is full"
             }
-            Kind::Movable if cx.config.no_launches => "the scheduler runs with --no-launches",
-            Kind::Movable if self.gave_up() => "the app has given up after too many failures",
-            Kind::Movable => return self.pinning_constraint(instance),
+            WorkloadKind::Movable if cx.config.no_launches => {
+                "the scheduler runs with --no-launches"
+            }
+            WorkloadKind::Movable if self.gave_up() => {
+                "the app has given up after too many failures"
+            }
+            WorkloadKind::Movable => return self.pinning_constraint(instance),
         };
         Some(reason.to_owned())
     }

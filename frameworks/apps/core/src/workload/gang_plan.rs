@@ -22,7 +22,7 @@ pub(super) struct Rating {
 
 /// An offer whose agent may run ranks.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Candidate {
+struct RatedOffer {
     rating: Rating,
     /// Position in the set of offers.
     position: usize,
@@ -52,7 +52,7 @@ impl GangPlan {
         let mut unsuited = Vec::new();
         for (position, offer) in offers.iter().enumerate().filter(|(_, offer)| offer.is_unused()) {
             match rate(offer) {
-                Ok(rating) => candidates.push(Candidate { rating, position }),
+                Ok(rating) => candidates.push(RatedOffer { rating, position }),
                 Err(mismatches) => unsuited.push((position, mismatches)),
             }
         }
@@ -71,7 +71,7 @@ impl GangPlan {
     }
 
     /// Returns the first whole plan within a group of agents, or else the largest plan.
-    fn best(app: &App, size: u32, offers: &[Offer], candidates: Vec<Candidate>) -> GangPlan {
+    fn best(app: &App, size: u32, offers: &[Offer], candidates: Vec<RatedOffer>) -> GangPlan {
         let mut groups = tied_groups(app, candidates, |member| offers[member.position].agent());
         groups.sort_by_cached_key(|group| group.iter().map(|member| member.rating.penalty).max());
 
@@ -89,10 +89,10 @@ impl GangPlan {
     }
 
     /// Places each rank on the least crowded offer that fits.
-    fn spread(app: &App, size: u32, offers: &[Offer], candidates: Vec<Candidate>) -> GangPlan {
+    fn spread(app: &App, size: u32, offers: &[Offer], candidates: Vec<RatedOffer>) -> GangPlan {
         let demand = app.demand();
         let mut placement = Placement::new(app.plain_constraints());
-        let entry = |candidate: Candidate, crowding: Crowding| {
+        let entry = |candidate: RatedOffer, crowding: Crowding| {
             Reverse((candidate.rating.penalty, crowding, candidate))
         };
         let entries = candidates.into_iter().map(|candidate| entry(candidate, Crowding::default()));

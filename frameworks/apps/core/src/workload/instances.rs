@@ -14,10 +14,10 @@ use mezzo_types::is_terminal;
 use super::delays::DelayChange;
 use super::slots::{SlotKey, Slots};
 use super::spares::remaining_delay;
-use super::target::{Kind, Mark, Target, is_active};
+use super::target::{Mark, Target, WorkloadKind, is_active};
 use crate::contest::Contest;
 use crate::context::Context;
-use crate::instance::{Phase, VolumeState, message_of};
+use crate::instance::{Phase, VolumeCreation, message_of};
 use crate::kept_volumes::KeptReservation;
 use crate::timers::Timer;
 use crate::{Event, Goal, Instance, InstanceId, calls, volume_deletions};
@@ -220,7 +220,7 @@ impl Instances {
         let instance = self.edit(id, cx, |instance| {
             instance.apply(status, time);
             instance.volume_state =
-                instance.volume_state.max(VolumeState::implied_by(status.state()));
+                instance.volume_state.max(VolumeCreation::implied_by(status.state()));
             instance.confirmed = true;
             instance.set_condition(&condition);
         })?;
@@ -357,7 +357,7 @@ impl Instances {
         let is_replaced = !instance.has_completed()
             && slot.any(|other| other.id != instance.id && other.goal == Goal::Running);
         // These states prove that the task never ran, so its volumes are empty or missing.
-        let is_unused = instance.volume_state == VolumeState::Requested
+        let is_unused = instance.volume_state == VolumeCreation::Requested
             && matches!(instance.task.state, TaskState::TaskDropped | TaskState::TaskError);
         let is_decommissioned = instance.goal == Goal::Decommissioned;
         if instance.is_resident() {
@@ -374,7 +374,7 @@ impl Instances {
             }
         } else if instance.goal >= Goal::Decommissioned
             || is_replaced
-            || (is_agent_lost && self.target().kind == Kind::PerAgent)
+            || (is_agent_lost && self.target().kind == WorkloadKind::PerAgent)
         {
             self.forget(&instance.id, cx);
         }
@@ -396,7 +396,7 @@ impl Instances {
     /// Distrusts the state of all tasks after a change of the subscription, and asks the master
     /// about them.
     pub fn reconcile(&mut self, cx: &mut Context) {
-        let is_per_agent = self.target().kind == Kind::PerAgent;
+        let is_per_agent = self.target().kind == WorkloadKind::PerAgent;
         for id in self.ids(|_| true) {
             let is_subscribed = cx.is_subscribed();
             let instance = self
@@ -420,7 +420,7 @@ impl Instances {
         let delay = match (instance.phase(), instance.app.unreachable_strategy) {
             _ if !instance.confirmed => None,
             (Phase::Idle, _)
-                if instance.is_resident() && instance.volume_state == VolumeState::Requested =>
+                if instance.is_resident() && instance.volume_state == VolumeCreation::Requested =>
             {
                 Some(RESERVATION_TIMEOUT)
             }

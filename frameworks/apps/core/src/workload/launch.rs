@@ -15,9 +15,9 @@ use super::gang_plan::{self, GangPlan, Rating};
 use super::places::{refusal, relaunch_obstacle};
 use super::scale_order::prepare_new_volume;
 use super::slots::SlotKey;
-use super::target::{Kind, Mark, Stage, active};
+use super::target::{Mark, RolloutStage, WorkloadKind, active};
 use crate::context::Context;
-use crate::instance::VolumeState;
+use crate::instance::VolumeCreation;
 use crate::offer::Offer;
 use crate::project_volumes::PROJECT_VOLUMES_MAX;
 use crate::queue::Need;
@@ -75,8 +75,9 @@ impl Workload {
         let may_launch =
             self.instances.target().replacement().is_some() && self.launch_limit(app) > 0;
         let watches_agents =
-            self.kind() == Kind::PerAgent && self.app().instances > 0 && may_launch;
-        let has_lost_tasks = self.kind() == Kind::Job && self.instances.count(Mark::Lost) > 0;
+            self.kind() == WorkloadKind::PerAgent && self.app().instances > 0 && may_launch;
+        let has_lost_tasks =
+            self.kind() == WorkloadKind::Job && self.instances.count(Mark::Lost) > 0;
         let wants_offers = count > 0
             || watches_agents
             || has_lost_tasks
@@ -192,7 +193,7 @@ impl Workload {
         cx: &mut Context,
     ) {
         let app = &need.app;
-        let is_per_agent = self.kind() == Kind::PerAgent;
+        let is_per_agent = self.kind() == WorkloadKind::PerAgent;
         let mut template = Template::new(app, enforce_role);
         if self.record.failures.count() < SEEDED_FAILURES_MAX {
             template.seeds = seeds;
@@ -277,7 +278,7 @@ impl Workload {
         if launched > 0 {
             self.quota.shortage = None;
         }
-        if launched > 0 && self.kind() == Kind::Job {
+        if launched > 0 && self.kind() == WorkloadKind::Job {
             self.save(cx);
         }
 
@@ -288,7 +289,7 @@ impl Workload {
         }
         self.find_places(offers, statistics, cx);
         self.adjust_reservations(offers, statistics, cx);
-        if self.kind() == Kind::Job {
+        if self.kind() == WorkloadKind::Job {
             self.give_up_lost(cx);
         }
     }
@@ -403,7 +404,7 @@ impl Workload {
             self.check_agent(template, offer, cx)?;
             let agent = offer.agent().id.clone();
             // Choosing the slot of a job uses the slot up, so that must wait until the offer fits.
-            let index = if self.kind() == Kind::Job {
+            let index = if self.kind() == WorkloadKind::Job {
                 0
             } else {
                 self.next_slot(template.app, &agent, cx).1
@@ -485,7 +486,7 @@ impl Workload {
             for old in slots.iter().filter(|old| old.task.stopping && is_writer(old)) {
                 due.retain(|(_, index)| *index != old.index);
             }
-        } else if !matches!(target.stage, Stage::Canaries(_)) || !target.matches(app) {
+        } else if !matches!(target.stage, RolloutStage::Canaries(_)) || !target.matches(app) {
             due.extend(Mark::EMPTY.into_iter().flat_map(|mark| slots.marked(mark)));
             let missing = self.capacity().missing_slots(slots) as usize;
             due.extend(slots.free_slots().take(missing.min(PROJECT_VOLUMES_MAX)));
@@ -567,7 +568,7 @@ impl Workload {
             Ok(allocation) => allocation,
             Err(mismatches)
                 if mismatches != [Mismatch::Reservation]
-                    || instance.volume_state == VolumeState::Used =>
+                    || instance.volume_state == VolumeCreation::Used =>
             {
                 return Err(mismatches);
             }
@@ -606,7 +607,8 @@ impl Workload {
         let app = template.app;
         let capacity = self.capacity();
         // A release from before the volumes passed to the project must not get empty volumes.
-        if app.is_resident() && !(self.kind() == Kind::Resident && self.needs_new_volumes()) {
+        if app.is_resident() && !(self.kind() == WorkloadKind::Resident && self.needs_new_volumes())
+        {
             return Err(vec![Mismatch::Reservation]);
         }
         let mut mismatches = self.instances.placement(app).check(offer.agent(), capacity.desired);
@@ -657,17 +659,18 @@ impl Workload {
     /// Returns the rules that forbid a new instance on every agent.
     pub(super) fn bans(&self, cx: &Context) -> Vec<Mismatch> {
         let mut mismatches = Vec::new();
-        let reuses_record = self.kind() == Kind::Movable && self.instances.count(Mark::Vacant) > 0;
+        let reuses_record =
+            self.kind() == WorkloadKind::Movable && self.instances.count(Mark::Vacant) > 0;
         if !reuses_record && cx.check_ceilings(&tenant::of_app(self.id()), 0, 0).is_err() {
             mismatches.push(Mismatch::Policy("the scheduler's full storage prevents a start"));
         }
-        if self.kind() == Kind::Resident && cx.last_restore.lacks_agents() {
+        if self.kind() == WorkloadKind::Resident && cx.last_restore.lacks_agents() {
             mismatches.push(Mismatch::Policy(
                 "new volumes wait for the agents to return after the restore, or for `mezzo \
                  mark-agent-gone`",
             ));
         }
-        if self.kind() == Kind::Resident && !self.contests(cx).is_empty() {
+        if self.kind() == WorkloadKind::Resident && !self.contests(cx).is_empty() {
             mismatches
                 .push(Mismatch::Policy("new volumes wait for the choice of contested volumes"));
         }
@@ -683,7 +686,7 @@ impl Workload {
         let key = match &target.app.mezzo.job {
             Some(job) => first(Mark::Vacant).or_else(|| self.record.runs.take_slot(job)),
             None if target.is_pinned() => self.record.replacements.waiting(&self.instances).next(),
-            None if matches!(target.stage, Stage::Canaries(_)) && target.matches(app) => {
+            None if matches!(target.stage, RolloutStage::Canaries(_)) && target.matches(app) => {
                 first(Mark::Outdated)
             }
             None if placed.is_some() => placed,
@@ -800,8 +803,8 @@ impl Workload {
             volumes: allocation.volumes,
             goal: Goal::Running,
             task: Task::staged(template.app, incarnation, allocation.ports, staged_at),
-            volume_state: previous.map_or(VolumeState::Requested, |previous| {
-                previous.volume_state.max(VolumeState::Reserved)
+            volume_state: previous.map_or(VolumeCreation::Requested, |previous| {
+                previous.volume_state.max(VolumeCreation::Reserved)
             }),
             confirmed: true,
             evacuating: false,

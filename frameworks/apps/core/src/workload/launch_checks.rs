@@ -27,7 +27,7 @@ pub(super) enum NoConsent {
 }
 
 #[derive(Clone, Copy, Default, PartialEq)]
-enum Stage {
+enum QuestionStage {
     /// The next stop needs a new question.
     #[default]
     Due,
@@ -38,15 +38,15 @@ enum Stage {
 }
 
 #[derive(Default)]
-struct Question {
-    stage: Stage,
+struct LaunchQuestion {
+    stage: QuestionStage,
     /// The last answer. It explains the wait until the next answer arrives.
     refusal: Option<String>,
 }
 
 /// The questions, by agent and release.
 #[derive(Default)]
-pub(super) struct LaunchChecks(BTreeMap<(AgentId, Timestamp), Question>);
+pub(super) struct LaunchChecks(BTreeMap<(AgentId, Timestamp), LaunchQuestion>);
 
 impl LaunchChecks {
     /// Checks that `agent` has just agreed to launch `app`, or else asks it.
@@ -57,14 +57,16 @@ impl LaunchChecks {
         cx: &mut Context,
     ) -> Result<(), NoConsent> {
         let question = self.0.entry((agent.clone(), app.config_version())).or_default();
-        let used_now = Stage::Used(cx.now.mono_ns);
-        if question.refusal.is_none() && [Stage::Answered, used_now].contains(&question.stage) {
+        let used_now = QuestionStage::Used(cx.now.mono_ns);
+        if question.refusal.is_none()
+            && [QuestionStage::Answered, used_now].contains(&question.stage)
+        {
             question.stage = used_now;
             return Ok(());
         }
 
-        if matches!(question.stage, Stage::Due | Stage::Used(_)) {
-            question.stage = Stage::Asked;
+        if matches!(question.stage, QuestionStage::Due | QuestionStage::Used(_)) {
+            question.stage = QuestionStage::Asked;
             cx.ask(Effect::CheckLaunch(LaunchCheck { app: app.clone(), agent: agent.clone() }));
         }
         Err(question.refusal.clone().map_or(NoConsent::Unanswered, NoConsent::Refused))
@@ -81,7 +83,7 @@ impl LaunchChecks {
         if refusal.is_some() {
             cx.ensure_timer(Timer::App(app.id.clone(), AppTimer::LaunchCheck), RETRY_DELAY);
         }
-        *question = Question { stage: Stage::Answered, refusal };
+        *question = LaunchQuestion { stage: QuestionStage::Answered, refusal };
     }
 
     /// Returns whether the last answer of an agent about `app` was a refusal.
@@ -98,8 +100,8 @@ impl LaunchChecks {
     /// Lets the next stop ask the agents that have refused again.
     pub fn expire_refusals(&mut self) {
         for question in self.0.values_mut() {
-            if question.stage == Stage::Answered && question.refusal.is_some() {
-                question.stage = Stage::Due;
+            if question.stage == QuestionStage::Answered && question.refusal.is_some() {
+                question.stage = QuestionStage::Due;
             }
         }
     }

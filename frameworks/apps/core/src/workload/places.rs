@@ -32,9 +32,9 @@ use super::Workload;
 use super::external_volumes;
 use super::launch::Template;
 use super::launch_checks::{LaunchChecks, NoConsent};
-use super::pulls::{MissingImage, Pulls};
+use super::pulls::{PendingPull, Pulls};
 use super::slots::{SlotKey, Slots};
-use super::target::{Kind, Mark, active};
+use super::target::{Mark, WorkloadKind, active};
 use crate::context::Context;
 use crate::offer::Offer;
 use crate::project_volumes::VolumeWait;
@@ -80,7 +80,7 @@ pub(super) enum NoPlace {
     #[error("the master has not reported the quotas yet")]
     UnknownQuota,
     #[error(transparent)]
-    Image(#[from] MissingImage),
+    Image(#[from] PendingPull),
     #[error(transparent)]
     Consent(#[from] NoConsent),
     #[error(transparent)]
@@ -168,7 +168,7 @@ impl Workload {
         if place.is_some() {
             self.restart_stand_in_delay(cx);
         }
-        if place.is_some() && self.kind() != Kind::Resident {
+        if place.is_some() && self.kind() != WorkloadKind::Resident {
             self.instances.edit(id, cx, |instance| instance.place = place);
         }
         Ok(())
@@ -412,7 +412,7 @@ impl Workload {
                 mismatches.extend(offer.check_room(&additional_room(&template.demand, instance)));
             } else if !is_own && template.app.has_mounts() {
                 mismatches.extend(offer.check_room(&template.demand));
-            } else if !is_own && self.kind() == Kind::Movable {
+            } else if !is_own && self.kind() == WorkloadKind::Movable {
                 mismatches.extend(self.check_place(&template, offer.agent(), cx));
                 mismatches.extend(offer.check_maintenance(cx));
                 mismatches.extend(offer.check_room(&template.demand));
@@ -466,7 +466,7 @@ impl Workload {
     pub(super) fn place_phrase(&self, rejections: Option<&Rejections>) -> Option<String> {
         let (id, reason) = self.search.first_blocked()?;
         let Instance { index, agent, .. } = self.instances.get(id)?;
-        if matches!(reason, NoPlace::Image(MissingImage::Downloading)) {
+        if matches!(reason, NoPlace::Image(PendingPull::Downloading)) {
             return Some(format!(
                 "instance {index} keeps running while {} downloads the image",
                 agent.name()

@@ -16,7 +16,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(30);
 
 /// The reason why an agent cannot start a release at once.
 #[derive(Clone, Debug, thiserror::Error)]
-pub(super) enum MissingImage {
+pub(super) enum PendingPull {
     #[error("the agent is still downloading the image")]
     Downloading,
     #[error("the agent cannot get the image: {0}")]
@@ -44,7 +44,7 @@ impl Pull {
 
 /// The state of each download, by agent and release.
 #[derive(Default)]
-pub(super) struct Pulls(BTreeMap<(AgentId, Timestamp), Result<(), MissingImage>>);
+pub(super) struct Pulls(BTreeMap<(AgentId, Timestamp), Result<(), PendingPull>>);
 
 impl Pulls {
     /// Checks that `agent` has the images with which `app` replaces `old`, or starts their
@@ -55,14 +55,14 @@ impl Pulls {
         agent: &AgentId,
         old: &Instance,
         cx: &mut Context,
-    ) -> Result<(), MissingImage> {
+    ) -> Result<(), PendingPull> {
         if !Pull::is_needed(app, agent, old) {
             return Ok(());
         }
 
         let state = self.0.entry((agent.clone(), app.config_version())).or_insert_with(|| {
             Pull::start(app, agent, cx);
-            Err(MissingImage::Downloading)
+            Err(PendingPull::Downloading)
         });
         state.clone()
     }
@@ -70,7 +70,7 @@ impl Pulls {
     /// Returns whether the download to an agent has succeeded, or `None` if it has not ended.
     pub fn outcome(&self, agent: &AgentId, app: &App) -> Option<bool> {
         match self.0.get(&(agent.clone(), app.config_version()))? {
-            Err(MissingImage::Downloading) => None,
+            Err(PendingPull::Downloading) => None,
             ended => Some(ended.is_ok()),
         }
     }
@@ -78,7 +78,7 @@ impl Pulls {
     pub fn end(&mut self, pull: &Pull, result: Result<(), String>, cx: &mut Context) {
         let Pull { app, agent, .. } = pull;
         let Some(state) = self.0.get_mut(&(agent.clone(), app.config_version())) else { return };
-        *state = result.map_err(MissingImage::Failed);
+        *state = result.map_err(PendingPull::Failed);
 
         // The next offers show this agent again, or another agent to try.
         cx.engine.demands.revive(&app.role);
@@ -88,11 +88,11 @@ impl Pulls {
     }
 
     /// Returns the first download that has not succeeded.
-    pub fn obstacle(&self) -> Option<&MissingImage> {
+    pub fn obstacle(&self) -> Option<&PendingPull> {
         self.0.values().find_map(|state| state.as_ref().err())
     }
 
     pub fn forget_failures(&mut self) {
-        self.0.retain(|_, state| !matches!(state, Err(MissingImage::Failed(_))));
+        self.0.retain(|_, state| !matches!(state, Err(PendingPull::Failed(_))));
     }
 }

@@ -16,8 +16,8 @@ use mezzo_types::AgentId;
 use serde::{Deserialize, Serialize};
 
 use super::launch::Template;
-use super::pulls::MissingImage;
-use super::target::{Kind, Mark, active, is_active};
+use super::pulls::PendingPull;
+use super::target::{Mark, WorkloadKind, active, is_active};
 use super::{Workload, counted};
 use crate::context::Context;
 use crate::offer::Offer;
@@ -32,7 +32,7 @@ const DEFAULT_DEADLINE: Duration = Duration::from_secs(600);
 
 /// The running or the last rebalancing.
 #[derive(Default, Serialize, Deserialize)]
-pub(super) struct Rebalance {
+pub(super) struct Rebalancing {
     moved: u32,
     current: Option<Move>,
     has_ended: bool,
@@ -61,24 +61,26 @@ impl Workload {
     pub fn rebalance(&mut self, cx: &mut Context) -> Result<(), Immovable> {
         match self.kind() {
             _ if self.rebalancing().is_some() => return Ok(()),
-            Kind::Job => return Err(Immovable::Job),
-            Kind::PerAgent => return Err(Immovable::PerAgent),
-            Kind::Resident => return Err(Immovable::Volumes),
-            Kind::Movable if self.app().writes_outside_sandbox() || self.app().has_mounts() => {
+            WorkloadKind::Job => return Err(Immovable::Job),
+            WorkloadKind::PerAgent => return Err(Immovable::PerAgent),
+            WorkloadKind::Resident => return Err(Immovable::Volumes),
+            WorkloadKind::Movable
+                if self.app().writes_outside_sandbox() || self.app().has_mounts() =>
+            {
                 return Err(Immovable::Volumes);
             }
-            Kind::Movable if self.is_frozen(cx) || self.gave_up() || !self.is_settled() => {
+            WorkloadKind::Movable if self.is_frozen(cx) || self.gave_up() || !self.is_settled() => {
                 return Err(Immovable::Unsettled);
             }
-            Kind::Movable => {}
+            WorkloadKind::Movable => {}
         }
 
-        self.record.rebalance = Some(Rebalance::default());
+        self.record.rebalance = Some(Rebalancing::default());
         self.save(cx);
         Ok(())
     }
 
-    pub(super) fn rebalancing(&self) -> Option<&Rebalance> {
+    pub(super) fn rebalancing(&self) -> Option<&Rebalancing> {
         self.record.rebalance.as_ref().filter(|rebalance| !rebalance.has_ended)
     }
 
@@ -246,8 +248,7 @@ impl Workload {
             return;
         }
 
-        let is_downloading =
-            matches!(self.search.pulls.obstacle(), Some(MissingImage::Downloading));
+        let is_downloading = matches!(self.search.pulls.obstacle(), Some(PendingPull::Downloading));
         let timeout = match self.app().mezzo.progress_deadline {
             _ if waits_for_offer || (self.seeks_move() && !is_downloading) => OFFER_WAIT,
             Some(deadline) => deadline.0,
@@ -263,7 +264,7 @@ impl Workload {
     pub(super) fn handle_rebalance_timeout(&mut self, cx: &mut Context) {
         let problem = match self.rebalancing() {
             _ if !self.seeks_move() => Some("an instance did not become ready in time"),
-            Some(Rebalance { has_seen_offers: false, .. }) => {
+            Some(Rebalancing { has_seen_offers: false, .. }) => {
                 Some("no agent has made an offer; the cluster or the role's quota may be full")
             }
             _ => None,
@@ -296,7 +297,7 @@ impl Workload {
     }
 
     pub fn rebalance_status(&self) -> Option<api::Rebalance> {
-        let Rebalance { moved, current, has_ended, problem, .. } =
+        let Rebalancing { moved, current, has_ended, problem, .. } =
             self.record.rebalance.as_ref()?;
         let placement = self.instances.placement(self.app());
         let summary = match current {

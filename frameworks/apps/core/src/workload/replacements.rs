@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::slots::{SlotKey, Slots};
 use super::target::Mark;
-use crate::instance::VolumeState;
+use crate::instance::VolumeCreation;
 use crate::{Goal, Instance};
 
 /// An index stays until its new volumes exist, because a launch can be lost.
@@ -43,7 +43,7 @@ impl Replacements {
     pub fn remove_ended(&mut self, slots: &Slots, missing: u32) -> bool {
         let former_count = self.indexes.len();
         let ends_replacement = |instance: &Instance| match instance.goal {
-            Goal::Running => instance.volume_state > VolumeState::Requested,
+            Goal::Running => instance.volume_state > VolumeCreation::Requested,
             goal => goal == Goal::Stopped,
         };
         self.indexes.retain(|index| !slots.slot((None, *index)).iter().any(ends_replacement));

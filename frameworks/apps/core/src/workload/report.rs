@@ -10,7 +10,7 @@ use mezzo_toolkit::Rejections;
 use mezzo_types::Now;
 
 use super::launch::is_waiting;
-use super::target::{Kind, Mark, active, is_active};
+use super::target::{Mark, WorkloadKind, active, is_active};
 use super::{Failure, ResponseCheck, Workload, gang_attempt};
 use crate::instance::Phase;
 use crate::project_volumes::PROJECT_VOLUMES_MAX;
@@ -160,8 +160,11 @@ impl Workload {
     /// Returns the indexes for which the project must have volumes and room: at least one index,
     /// and no more than a project can have volumes.
     pub fn wanted_indexes(&self) -> Vec<u32> {
-        let count =
-            if self.kind() == Kind::Job { self.app().index_count() } else { self.desired() };
+        let count = if self.kind() == WorkloadKind::Job {
+            self.app().index_count()
+        } else {
+            self.desired()
+        };
 
         let members = self.instances.marked(Mark::Member).filter(|(run, _)| run.is_none());
         let slots = members.chain(self.instances.free_slots());
@@ -178,7 +181,11 @@ impl Workload {
     /// Returns the number of instances that users expect to run. An app with one instance per agent
     /// still misses its lost agents.
     pub fn expected(&self) -> u32 {
-        let lost = if self.kind() == Kind::PerAgent { self.instances.count(Mark::Lost) } else { 0 };
+        let lost = if self.kind() == WorkloadKind::PerAgent {
+            self.instances.count(Mark::Lost)
+        } else {
+            0
+        };
         (self.desired() + lost).saturating_sub(self.completed())
     }
 
@@ -203,7 +210,7 @@ impl Workload {
         if conditions.failure.is_some() || !conditions.after.is_empty() {
             return None;
         }
-        if self.kind() == Kind::Job {
+        if self.kind() == WorkloadKind::Job {
             return self.failed_deploy_run();
         }
 
@@ -306,7 +313,7 @@ impl Workload {
         };
         let name = app.image_digests.keys().find(is_named)?;
         let is_missing = match self.kind() {
-            Kind::Job => self.failed_run().is_some(),
+            WorkloadKind::Job => self.failed_run().is_some(),
             _ => self.record.failures.count() > 0 && !self.has_full_strength(),
         };
 
@@ -385,7 +392,7 @@ impl Workload {
         let instances = counted(need.count.max(1), "instance");
 
         // No offer is to blame while new volumes wait for the end of a task.
-        if self.kind() == Kind::Resident && self.instances.count(Mark::Keeping) > 0 {
+        if self.kind() == WorkloadKind::Resident && self.instances.count(Mark::Keeping) > 0 {
             let stopping = || format!("{instances} will start when the old tasks have ended");
             return Some(self.unconfirmed_stop_phrase().unwrap_or_else(stopping));
         }
@@ -417,7 +424,7 @@ impl Workload {
     /// Explains why none of the starting instances of an app is ready.
     fn start_suffix(&self) -> String {
         let mut suffix = String::new();
-        if self.kind() == Kind::Job || self.expected() == 0 || self.has_ready_instance() {
+        if self.kind() == WorkloadKind::Job || self.expected() == 0 || self.has_ready_instance() {
             return suffix;
         }
 
@@ -473,7 +480,7 @@ impl Workload {
         if job.is_some_and(Job::runs_only_on_request) && self.runs().is_empty() {
             return format!("has not run yet; `mezzo job run {}` starts a run", self.id());
         }
-        if self.kind() == Kind::Job {
+        if self.kind() == WorkloadKind::Job {
             let running = self.instances.counts().tasks - self.unknown().count() as u32;
             return format!("{} running", counted(running, "task"));
         }
@@ -562,9 +569,9 @@ impl Workload {
         Some(format!("{} unreachable, on {host}{others}{advice}", of_all(&unreachable)))
     }
 
-    pub fn instance_statuses(&self) -> impl Iterator<Item = api::Instance> {
+    pub fn instance_statuses(&self) -> impl Iterator<Item = api::InstanceStatus> {
         self.instances().filter_map(|instance| {
-            Some(api::Instance {
+            Some(api::InstanceStatus {
                 state: state_of(instance)?,
                 index: instance.index,
                 task_id: instance.task_id().to_string(),

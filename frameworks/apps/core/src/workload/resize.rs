@@ -28,14 +28,14 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// The attempt to resize the tasks of one update. It is not stored, because a new scheduler can
 /// simply repeat it.
 #[derive(Default)]
-pub(super) struct Attempt {
+pub(super) struct ResizeAttempt {
     /// The instances of the current step that may not have reported their new size yet.
     sent: Vec<InstanceId>,
 }
 
-impl Attempt {
-    pub fn of(app: &App) -> Option<Attempt> {
-        (app.mezzo.resize_in_place == Some(true)).then(Attempt::default)
+impl ResizeAttempt {
+    pub fn of(app: &App) -> Option<ResizeAttempt> {
+        (app.mezzo.resize_in_place == Some(true)).then(ResizeAttempt::default)
     }
 
     pub fn awaits_agents(&self) -> bool {

@@ -21,7 +21,7 @@ use super::instances::Instances;
 use super::replacements::Replacements;
 use super::scale_order::{StopOrder, instances_to_resume, put_first, volumes_to_reclaim};
 use super::slots::{SlotKey, Slots};
-use super::target::{Kind, Mark, Stage};
+use super::target::{Mark, RolloutStage, WorkloadKind};
 use crate::context::Context;
 use crate::{Goal, Instance};
 
@@ -40,7 +40,7 @@ pub(super) struct Capacity {
 impl Capacity {
     pub fn new(slots: &Slots) -> Capacity {
         let target = slots.target();
-        let follows_agents = target.kind == Kind::PerAgent && target.count > 0;
+        let follows_agents = target.kind == WorkloadKind::PerAgent && target.count > 0;
         let desired = if follows_agents { slots.count(Mark::Member) } else { target.count };
         let strategy = target.app.upgrade_strategy;
         let mut min_healthy = min_healthy_in_update(&target.app, desired);
@@ -57,7 +57,7 @@ impl Capacity {
         let min_in_update =
             stop_first_count.map_or(min_healthy, |count| desired.saturating_sub(count));
 
-        if slots.count(Mark::Stale) > 0 && target.stage == Stage::Rolling {
+        if slots.count(Mark::Stale) > 0 && target.stage == RolloutStage::Rolling {
             min_healthy = min_in_update;
         } else if max_tasks > desired {
             // An instance that leaves its agent waits for its replacement.
@@ -65,12 +65,12 @@ impl Capacity {
         }
 
         let canaries = match target.stage {
-            Stage::Canaries(count) => count.min(desired),
-            Stage::Rolling | Stage::Waiting => 0,
+            RolloutStage::Canaries(count) => count.min(desired),
+            RolloutStage::Rolling | RolloutStage::Waiting => 0,
         };
         // Canaries that remain from a failure or a larger app must leave room for the stable
         // instances.
-        if let Stage::Canaries(_) = target.stage {
+        if let RolloutStage::Canaries(_) = target.stage {
             max_tasks = max_tasks.saturating_add(canaries.max(slots.count(Mark::Current)));
         }
         Capacity { desired, canaries, min_healthy, min_in_update, max_tasks }
@@ -103,8 +103,8 @@ impl Capacity {
         let canaries = self.canaries.saturating_sub(slots.count(Mark::Current) + delayed);
 
         let (app, count) = match (target.stage, &target.stand_in) {
-            (Stage::Rolling, Some(stand_in)) if is_stuck && empty > 0 => (stand_in, empty),
-            (Stage::Rolling, _) => (&target.app, empty + outdated),
+            (RolloutStage::Rolling, Some(stand_in)) if is_stuck && empty > 0 => (stand_in, empty),
+            (RolloutStage::Rolling, _) => (&target.app, empty + outdated),
             (_, Some(stand_in)) if empty > 0 || canaries == 0 => (stand_in, empty),
             _ => (&target.app, outdated.min(canaries)),
         };
@@ -157,7 +157,7 @@ pub(super) fn scale(
     let replaced = replacements.waiting(instances).count() as u32;
     let open_slots = |slots: &Slots| capacity.missing_slots(slots).saturating_sub(replaced);
     resume_stopped_instances(instances, open_slots(instances), cx);
-    if instances.target().kind == Kind::Resident
+    if instances.target().kind == WorkloadKind::Resident
         && open_slots(instances) > 0
         && instances.contests(cx).is_empty()
     {

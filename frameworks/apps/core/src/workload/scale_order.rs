@@ -21,9 +21,9 @@ use mezzo_toolkit::{Constraint, Operator, Placement};
 
 use super::instances::Instances;
 use super::slots::{SlotKey, Slots};
-use super::target::{Kind, Mark};
+use super::target::{Mark, WorkloadKind};
 use crate::context::Context;
-use crate::instance::{Phase, VolumeState};
+use crate::instance::{Phase, VolumeCreation};
 use crate::kept_volumes::{KeptReservation, KeptVolumes};
 use crate::{Goal, Instance, InstanceId};
 
@@ -133,7 +133,7 @@ impl StopOrder {
 /// Moves the volumes of the app's members ahead of all its other volumes. The members in `leaving`
 /// go behind the other members. Both groups keep their order, so a stop of all changes nothing.
 pub(super) fn put_first(instances: &mut Instances, leaving: &[SlotKey], cx: &mut Context) {
-    if instances.target().kind != Kind::Resident {
+    if instances.target().kind != WorkloadKind::Resident {
         return;
     }
 
@@ -154,7 +154,7 @@ pub(super) fn put_first(instances: &mut Instances, leaving: &[SlotKey], cx: &mut
 /// Keeps a new volume for the slot `key` from getting ahead of a volume that may have data.
 pub(super) fn prepare_new_volume(instances: &mut Instances, key: SlotKey, cx: &mut Context) {
     let would_fall_behind =
-        |other: &Instance| other.precedence == 0 && other.volume_state == VolumeState::Used;
+        |other: &Instance| other.precedence == 0 && other.volume_state == VolumeCreation::Used;
     if !instances.after(key).any(would_fall_behind) {
         return;
     }

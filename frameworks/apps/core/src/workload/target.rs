@@ -14,7 +14,7 @@ use crate::{Goal, Instance};
 
 /// The way in which an app gets its instances.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(super) enum WorkloadKind {
     /// The instances can run anywhere, or wherever the volumes of their project are. Only this kind
     /// starts a replacement before the old task has ended.
     Movable,
@@ -27,7 +27,7 @@ pub(super) enum Kind {
 
 /// The share of the instances that the newest release gets.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Stage {
+pub(super) enum RolloutStage {
     /// The release replaces all instances.
     Rolling,
     /// The release keeps its instances, and starts no further instance. It waits for other apps,
@@ -121,8 +121,8 @@ pub(super) struct Target {
     pub app: Arc<App>,
     /// The app's `instances`, or the number that autoscaling has chosen.
     pub count: u32,
-    pub kind: Kind,
-    pub stage: Stage,
+    pub kind: WorkloadKind,
+    pub stage: RolloutStage,
     /// The definition for the empty slots that `app` may not or cannot fill.
     pub stand_in: Option<Arc<App>>,
     /// `Ok` if the instances on suspect agents get spares.
@@ -133,25 +133,25 @@ impl Target {
     pub fn new(releases: &Releases, count: u32, is_resizing: bool) -> Target {
         let app = releases.newest().clone();
         let kind = match &app.mezzo {
-            mezzo if mezzo.job.is_some() => Kind::Job,
-            mezzo if mezzo.instances.is_some() => Kind::PerAgent,
-            _ if app.is_resident() => Kind::Resident,
-            _ => Kind::Movable,
+            mezzo if mezzo.job.is_some() => WorkloadKind::Job,
+            mezzo if mezzo.instances.is_some() => WorkloadKind::PerAgent,
+            _ if app.is_resident() => WorkloadKind::Resident,
+            _ => WorkloadKind::Movable,
         };
 
         let conditions = &releases.conditions;
         let mut stand_in = releases.stand_in().map(|release| with_settings(release, &app));
         let stage = if conditions.lack_only_promotion() {
-            Stage::Canaries(app.mezzo.canary.unwrap_or(0).max(1))
+            RolloutStage::Canaries(app.mezzo.canary.unwrap_or(0).max(1))
         } else if conditions.needs_promotion {
-            Stage::Canaries(0)
+            RolloutStage::Canaries(0)
         } else if conditions.are_limiting() {
-            Stage::Waiting
+            RolloutStage::Waiting
         } else if is_resizing {
             stand_in = Some(app.clone());
-            Stage::Waiting
+            RolloutStage::Waiting
         } else {
-            Stage::Rolling
+            RolloutStage::Rolling
         };
 
         let spares = app.check_spares().and(stand_in.as_deref().map_or(Ok(()), App::check_spares));
@@ -160,13 +160,13 @@ impl Target {
 
     /// Returns whether a relaunch must use the same agent.
     pub fn is_pinned(&self) -> bool {
-        matches!(self.kind, Kind::Resident | Kind::PerAgent)
+        matches!(self.kind, WorkloadKind::Resident | WorkloadKind::PerAgent)
     }
 
     /// Returns whether `app` has the target's configuration. The tasks of a job finish as they were
     /// started.
     pub fn matches(&self, app: &App) -> bool {
-        self.kind == Kind::Job || app.config_version() == self.app.config_version()
+        self.kind == WorkloadKind::Job || app.config_version() == self.app.config_version()
     }
 
     /// Returns whether an instance is known to have the target's configuration.
@@ -199,12 +199,12 @@ impl Target {
     }
 
     pub fn is_canary(&self, instance: &Instance) -> bool {
-        matches!(self.stage, Stage::Canaries(_)) && self.is_current(instance)
+        matches!(self.stage, RolloutStage::Canaries(_)) && self.is_current(instance)
     }
 
     /// Returns the definition that replaces an instance that must go.
     pub fn replacement(&self) -> Option<&Arc<App>> {
-        if self.stage == Stage::Rolling { Some(&self.app) } else { self.stand_in.as_ref() }
+        if self.stage == RolloutStage::Rolling { Some(&self.app) } else { self.stand_in.as_ref() }
     }
 
     /// Returns whether an instance was launched because the newest release could not fill its slot.
@@ -247,8 +247,8 @@ impl Target {
     /// Returns the resources that an outdated instance with volumes lacks for the target, unless
     /// they are reserved.
     pub fn missing_room(&self, instance: &Instance) -> Option<Demand> {
-        let must_grow_here = self.kind == Kind::Resident
-            && self.stage == Stage::Rolling
+        let must_grow_here = self.kind == WorkloadKind::Resident
+            && self.stage == RolloutStage::Rolling
             && self.tier(instance) == Tier::Outdated;
         if !must_grow_here || instance.has_room_for == Some(self.app.config_version()) {
             return None;
@@ -271,12 +271,12 @@ impl Target {
             return marks;
         }
 
-        let is_movable = self.kind == Kind::Movable;
+        let is_movable = self.kind == WorkloadKind::Movable;
         let mut running = slot.iter().filter(|instance| instance.goal == Goal::Running);
         if !is_movable && running.all(Instance::is_retained) {
             marks.push(Mark::Lost);
             // The app follows the cluster, which has lost this agent.
-            if self.kind == Kind::PerAgent {
+            if self.kind == WorkloadKind::PerAgent {
                 return marks;
             }
         }
@@ -305,7 +305,7 @@ impl Target {
             None if is_movable && slot.iter().any(|old| self.must_end_first(old)) => {}
             // An earlier release that has completed must not start again as a stand-in.
             None if slot.iter().any(Instance::has_completed) => {
-                let is_due = self.stage == Stage::Rolling;
+                let is_due = self.stage == RolloutStage::Rolling;
                 marks.push(if is_due { Mark::Outdated } else { Mark::Completed });
             }
             None if is_movable || slot.iter().any(Instance::is_idle) => marks.push(Mark::Vacant),
@@ -368,7 +368,7 @@ impl Target {
     fn is_unwanted(&self, instance: &Instance) -> bool {
         match self.tier(instance) {
             Tier::Evacuating => true,
-            Tier::Outdated => self.stage == Stage::Rolling,
+            Tier::Outdated => self.stage == RolloutStage::Rolling,
             Tier::Current => false,
         }
     }

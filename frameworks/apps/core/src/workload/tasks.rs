@@ -12,12 +12,12 @@ use mezzo_toolkit::AgentProfile;
 use super::delays::DelayChange;
 use super::failures::is_failed_start;
 use super::instances::{ask_master, is_agent_lost};
-use super::target::{Kind, Stage};
+use super::target::{RolloutStage, WorkloadKind};
 use super::{RunNews, Workload, gang_attempt, resize, rollout, scale_order};
 use crate::chronicle::failures::report_crash;
 use crate::chronicle::stops::report_forced_stop;
 use crate::context::Context;
-use crate::instance::{Phase, VolumeState, message_of};
+use crate::instance::{Phase, VolumeCreation, message_of};
 use crate::kept_volumes::KeptReservation;
 use crate::plan::CarriedService;
 use crate::{
@@ -57,7 +57,7 @@ impl Workload {
             return false;
         }
 
-        if VolumeState::implied_by(status.state()) == VolumeState::Used
+        if VolumeCreation::implied_by(status.state()) == VolumeCreation::Used
             && !instance.task.stopping
             && !instance.task.predates_mounts
         {
@@ -269,7 +269,7 @@ impl Workload {
             let target = self.instances.target();
             let is_current = target.is_current(instance);
             let is_relaunched =
-                is_current || target.stage != Stage::Rolling || target.is_stand_in(instance);
+                is_current || target.stage != RolloutStage::Rolling || target.is_stand_in(instance);
             self.record.failures.set_last(instance, message, cx.time());
 
             // The failures of an old version must not delay the version that repairs it.
@@ -325,14 +325,14 @@ impl Workload {
 
     /// Stops an instance, which is then replaced.
     pub fn kill(&mut self, id: &InstanceId, wipe: bool, cx: &mut Context) {
-        let wipes = wipe && self.kind() == Kind::Resident;
+        let wipes = wipe && self.kind() == WorkloadKind::Resident;
         let goal = if wipes { Goal::Decommissioned } else { Goal::Running };
         self.instances.stop(id, goal, Stop::Requested, cx);
     }
 
     /// Returns the instance with this index, if it has volumes and should run.
     pub fn replaceable(&self, index: u32) -> Result<&Instance, Irreplaceable> {
-        if self.kind() != Kind::Resident {
+        if self.kind() != WorkloadKind::Resident {
             return Err(Irreplaceable::NoVolumes);
         }
 
@@ -413,7 +413,7 @@ impl Workload {
         let mounts_any =
             |old: &&Instance| !old.is_idle() && !old.app.volume_keys(old.index).is_disjoint(keys);
         let leaving = Vec::from_iter(self.instances().filter(mounts_any).cloned());
-        if !leaving.is_empty() && self.kind() == Kind::Job {
+        if !leaving.is_empty() && self.kind() == WorkloadKind::Job {
             self.record.runs.stop(&mut self.instances, Stop::Requested, cx);
         }
 
@@ -519,7 +519,7 @@ impl Workload {
     }
 
     fn require_job(&self) -> Result<(), Error> {
-        let is_job = self.kind() == Kind::Job && !self.record.removed;
+        let is_job = self.kind() == WorkloadKind::Job && !self.record.removed;
         if is_job { Ok(()) } else { Err(Error::NotAJob(self.id().clone())) }
     }
 }

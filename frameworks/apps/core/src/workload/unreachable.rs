@@ -17,7 +17,7 @@ use mezzo_instances::deliberate_bug::{Bug, is_on};
 
 use super::Workload;
 use super::instances::Instances;
-use super::target::{Kind, Mark, active};
+use super::target::{Mark, WorkloadKind, active};
 use crate::context::Context;
 use crate::instance::Phase;
 use crate::{Instance, InstanceId};
@@ -35,7 +35,7 @@ impl Instances {
         if self.slot(instance.slot()).iter().any(has_taken_over) {
             return Some(Duration::ZERO);
         }
-        (self.target().kind == Kind::PerAgent).then_some(PER_AGENT_RETENTION)
+        (self.target().kind == WorkloadKind::PerAgent).then_some(PER_AGENT_RETENTION)
     }
 
     /// Returns the instances of the slots with [`Mark::Lost`].
@@ -52,7 +52,7 @@ impl Workload {
     pub fn await_return(&mut self, id: &InstanceId, cx: &mut Context) {
         let Some(instance) = self.instances.get(id) else { return };
         let is_replaced = active(self.instances.slot(instance.slot())).next().is_some();
-        if instance.is_retained() && !is_replaced && self.kind() != Kind::PerAgent {
+        if instance.is_retained() && !is_replaced && self.kind() != WorkloadKind::PerAgent {
             self.instances.edit(id, cx, |instance| instance.task.inactive = false);
             self.restart_deadline(cx);
         }

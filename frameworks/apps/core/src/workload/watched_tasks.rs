@@ -17,14 +17,14 @@ const LAUNCHES_MAX: usize = 128;
 pub(crate) struct WatchedTasks {
     since: Timestamp,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    launches: Vec<Launch>,
+    launches: Vec<WatchedLaunch>,
     /// True if the list must be stored.
     #[serde(skip)]
     has_news: bool,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
-struct Launch {
+struct WatchedLaunch {
     release: Timestamp,
     agent: String,
     /// A pod has several tasks.
@@ -52,7 +52,7 @@ impl WatchedTasks {
 
     /// Adds a launch that was [admitted](Self::admit).
     pub(super) fn add(&mut self, instance: &Instance) {
-        self.launches.push(Launch {
+        self.launches.push(WatchedLaunch {
             release: instance.app.config_version(),
             agent: instance.agent.id.to_string(),
             tasks: instance.task_ids().iter().map(ToString::to_string).collect(),

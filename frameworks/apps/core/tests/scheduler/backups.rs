@@ -2,7 +2,7 @@
 
 use mezzo_apps_core::{Change, Command, Error, OperationRequest, Source};
 use mezzo_apps_model::backup::{
-    DEFINITIONS_FORMAT, ForgetBackups, Phase, SnapshotDefinitions, StartBackup,
+    DEFINITIONS_FORMAT, ForgetBackups, OperationPhase, SnapshotDefinitions, StartBackup,
 };
 use mezzo_apps_model::{App, BackupMode};
 use mezzo_backups::{Action, ErrorKind, Kind, Step};
@@ -223,7 +223,7 @@ fn backup_with_a_stop_starts_the_apps_before_it_commits() {
     assert_eq!(places(&world), before);
 
     world.steps.faults.clear();
-    assert_eq!(finish(&mut world, &backup).phase, Phase::Succeeded);
+    assert_eq!(finish(&mut world, &backup).phase, OperationPhase::Succeeded);
 }
 
 #[test]
@@ -266,13 +266,15 @@ fn backup_and_move_stop_their_set_only_after_its_jobs() {
             let before = tasks(&world);
 
             let started = start(&mut world, request);
-            run_until(&mut world, |world| operation(world, &started).phase == Phase::Stopping);
+            run_until(&mut world, |world| {
+                operation(world, &started).phase == OperationPhase::Stopping
+            });
             world.run(60.0);
             assert_eq!(world.ids(JOB), [task.as_str()]);
             assert_eq!(tasks(&world), before);
 
             world.cluster.report(&task, TaskState::TaskFinished);
-            assert_eq!(finish(&mut world, &started).phase, Phase::Succeeded);
+            assert_eq!(finish(&mut world, &started).phase, OperationPhase::Succeeded);
         }
     }
 }
@@ -359,7 +361,7 @@ fn killed_step_is_repeated() {
         run_until_step(&mut world, work);
         world.steps.faults.clear();
 
-        assert_eq!(finish(&mut world, &backup).phase, Phase::Succeeded, "{work:?}");
+        assert_eq!(finish(&mut world, &backup).phase, OperationPhase::Succeeded, "{work:?}");
         assert_eq!(world.steps.snapshots().len(), 1);
     }
 }
@@ -376,7 +378,7 @@ fn backup_survives_an_answer_that_overtakes_the_result_of_its_step() {
         run_until(&mut world, |world| !world.cluster.tasks.contains_key(&task.id));
         world.reconnect();
 
-        assert_eq!(finish(&mut world, &backup).phase, Phase::Succeeded, "{work:?}");
+        assert_eq!(finish(&mut world, &backup).phase, OperationPhase::Succeeded, "{work:?}");
     }
 }
 
@@ -389,7 +391,7 @@ fn sets_of_one_repository_take_turns() {
     world.run(60.0);
 
     for backup in started.unwrap() {
-        assert_eq!(operation(&world, &backup.id).phase, Phase::Succeeded);
+        assert_eq!(operation(&world, &backup.id).phase, OperationPhase::Succeeded);
     }
     assert_eq!(history(&world), [[Upload, Snapshot, Commit]; 2].concat());
 }
@@ -406,7 +408,10 @@ fn lost_agent_does_not_block_the_backups_of_other_sets() {
     world.cluster.set_unreachable(task.agent, true);
 
     let phases = Vec::from_iter(backups.iter().map(|backup| finish(&mut world, &backup.id).phase));
-    assert!(phases.contains(&Phase::Failed) && phases.contains(&Phase::Succeeded), "{phases:?}");
+    assert!(
+        phases.contains(&OperationPhase::Failed) && phases.contains(&OperationPhase::Succeeded),
+        "{phases:?}"
+    );
 }
 
 #[test]

@@ -5,7 +5,7 @@
 
 use mezzo_apps_core::{Change, Goal, Instance, InstanceId, OperationRequest, VolumeStanding};
 use mezzo_apps_model::BackupMode;
-use mezzo_apps_model::backup::{OperationKind, Phase, StartBackup, StartMove};
+use mezzo_apps_model::backup::{OperationKind, OperationPhase, StartBackup, StartMove};
 use mezzo_proto::v1::TaskState;
 use serde_json::json;
 
@@ -79,7 +79,8 @@ pub fn check_kill(world: &World, task: &str) {
             OperationKind::Move => own.app == id(JOB),
             _ => false,
         };
-        let stops = operation.phase == Phase::Stopping && operation.set.apps.contains(&own.app);
+        let stops =
+            operation.phase == OperationPhase::Stopping && operation.set.apps.contains(&own.app);
         assert!(!(stops && is_harmful), "stop-is-harmless: a {} stops {task}", operation.kind);
     }
 }

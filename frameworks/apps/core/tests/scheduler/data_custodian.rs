@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use mezzo_apps_core::{Change, Command, OperationRequest};
 use mezzo_apps_model::api::VolumeState;
 use mezzo_apps_model::backup::{
-    Operation, OperationKind, Phase, StartBackup, StartMove, StartRestore, StepTask,
+    Operation, OperationKind, OperationPhase, StartBackup, StartMove, StartRestore, StepTask,
 };
 use mezzo_apps_model::{BackupMode, BackupPolicy, PathId};
 use mezzo_backups::ErrorKind;
@@ -35,16 +35,16 @@ const FAULTS: [Fault; 6] = [
     Fault::IgnoresPause,
 ];
 
-const PHASES: [Phase; 9] = [
-    Phase::Reserving,
-    Phase::Uploading,
-    Phase::Prefilling,
-    Phase::Stopping,
-    Phase::Snapshotting,
-    Phase::Committing,
-    Phase::Restoring,
-    Phase::Copying,
-    Phase::Starting,
+const PHASES: [OperationPhase; 9] = [
+    OperationPhase::Reserving,
+    OperationPhase::Uploading,
+    OperationPhase::Prefilling,
+    OperationPhase::Stopping,
+    OperationPhase::Snapshotting,
+    OperationPhase::Committing,
+    OperationPhase::Restoring,
+    OperationPhase::Copying,
+    OperationPhase::Starting,
 ];
 
 /// The ways in which an operation can succeed.
@@ -235,7 +235,7 @@ fn draw_request(world: &mut World) -> OperationRequest {
 
 fn success(operation: &Operation) -> Option<Success> {
     match operation.kind {
-        _ if operation.phase != Phase::Succeeded => None,
+        _ if operation.phase != OperationPhase::Succeeded => None,
         OperationKind::Check | OperationKind::Inspect | OperationKind::Forget => None,
         OperationKind::Backup => Some(Success::Backup),
         OperationKind::Restore => Some(Success::Restore),

@@ -2,7 +2,7 @@
 
 use mezzo_apps_core::{Change, OperationRequest};
 use mezzo_apps_model::api::VolumeState::{Kept, Replaced, Used};
-use mezzo_apps_model::backup::{Phase, StartBackup, StartRestore};
+use mezzo_apps_model::backup::{OperationPhase, StartBackup, StartRestore};
 use mezzo_backups::ErrorKind;
 use serde_json::json;
 
@@ -47,7 +47,7 @@ fn restore_fills_new_volumes_while_the_apps_run_and_keeps_the_old_volumes() {
     assert_eq!(tasks(&world), before);
 
     assert_starts_on_snapshot(&mut world, WEB);
-    assert_eq!(finish(&mut world, &operation).phase, Phase::Succeeded);
+    assert_eq!(finish(&mut world, &operation).phase, OperationPhase::Succeeded);
     assert_eq!((home(&world), states(&world)), (agent, vec![Used, Replaced, Used, Replaced]));
     assert_no_remains(&world);
 }
@@ -103,7 +103,7 @@ fn restore_is_refused_until_an_unreachable_agent_is_marked_as_gone() {
     world.run(5.0);
     let operation = start(&mut world, request);
     assert_starts_on_snapshot(&mut world, WEB);
-    assert_eq!(finish(&mut world, &operation).phase, Phase::Succeeded);
+    assert_eq!(finish(&mut world, &operation).phase, OperationPhase::Succeeded);
     assert_ne!(home(&world), lost);
 }
 
@@ -209,8 +209,8 @@ fn restore_does_not_wait_for_an_app_that_may_need_its_data() {
     world.update(WEB, json!({"cmd": "sick"}));
 
     let [web, db] = requests.map(|request| start(&mut world, request));
-    assert_eq!(finish(&mut world, &db).phase, Phase::Succeeded);
-    assert_eq!(operation(&world, &web).phase, Phase::Starting);
+    assert_eq!(finish(&mut world, &db).phase, OperationPhase::Succeeded);
+    assert_eq!(operation(&world, &web).phase, OperationPhase::Starting);
 }
 
 /// Returns two running replicas, each with a backup of its own volume.
@@ -251,7 +251,10 @@ fn request_for_several_running_replicas_starts_nothing_without_force() {
 
     let forced = OperationRequest::Restore(id(DB), StartRestore { force: true, ..both });
     let [first, second] = world.operate(forced).unwrap().try_into().unwrap();
-    assert_eq!([first, second].map(|own| finish(&mut world, &own.id).phase), [Phase::Succeeded; 2]);
+    assert_eq!(
+        [first, second].map(|own| finish(&mut world, &own.id).phase),
+        [OperationPhase::Succeeded; 2]
+    );
 }
 
 #[test]

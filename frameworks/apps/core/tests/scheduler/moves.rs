@@ -3,7 +3,7 @@
 use mezzo_apps_core::{Change, Command, OperationRequest};
 use mezzo_apps_model::PathId;
 use mezzo_apps_model::api::VolumeState::{Replaced, Used};
-use mezzo_apps_model::backup::{Operation, Phase, StartBackup, StartMove};
+use mezzo_apps_model::backup::{Operation, OperationPhase, StartBackup, StartMove};
 use mezzo_backups::ErrorKind;
 use serde_json::json;
 
@@ -33,7 +33,7 @@ fn other_agent(world: &World) -> usize {
 fn await_copy() -> (World, Operation) {
     let mut world = running(&[writer(DB, &["files"]), writer(WEB, &["cache", "files"])]);
     let id = start(&mut world, move_db());
-    run_until(&mut world, |world| operation(world, &id).phase == Phase::Stopping);
+    run_until(&mut world, |world| operation(world, &id).phase == OperationPhase::Stopping);
     report_clients(&mut world);
     run_until(&mut world, |world| operation(world, &id).copy.is_some());
 
@@ -52,7 +52,7 @@ fn move_stops_the_set_only_for_the_last_changes_and_keeps_the_old_volumes() {
     assert_eq!(tasks(&world), before);
     let ended = finish(&mut world, &id);
 
-    assert_eq!((ended.phase, history(&world)), (Phase::Succeeded, STEPS.into()));
+    assert_eq!((ended.phase, history(&world)), (OperationPhase::Succeeded, STEPS.into()));
     assert!(ended.downtime.unwrap().0.as_secs() < 5, "{ended:#?}");
     assert_eq!([DB, WEB].map(|app| world.tasks(app, |task| task.agent)), [[target]; 2]);
     assert_eq!(states(&world), [Used, Replaced, Used, Replaced]);
@@ -186,7 +186,7 @@ fn move_keeps_the_room_of_the_set_on_both_agents() {
     run_until_step(&mut world, Restore);
     assert_eq!(world.ids("/other").len(), 1);
 
-    assert_eq!(finish(&mut world, &id).phase, Phase::Succeeded);
+    assert_eq!(finish(&mut world, &id).phase, OperationPhase::Succeeded);
     assert_eq!((home(&world), world.ids("/other").len()), (target, 2));
 }
 
@@ -323,7 +323,7 @@ fn client_copies_the_stopped_set_of_a_role_without_storage() {
 
     copy(&mut world, &copying).unwrap();
 
-    assert_eq!(finish(&mut world, &copying.id).phase, Phase::Succeeded);
+    assert_eq!(finish(&mut world, &copying.id).phase, OperationPhase::Succeeded);
     assert_eq!(states(&world), [Used, Replaced, Used, Replaced]);
     assert_no_remains(&world);
 }

@@ -1,7 +1,7 @@
 //! The messages that a target of notifications gets from the core's journal.
 
 use mezzo_apps_notifications::api::NewTarget;
-use mezzo_apps_notifications::{Notifier, Rights, Round, Settings, TargetId};
+use mezzo_apps_notifications::{Notifier, Rights, Round, TargetId, TargetSecrets};
 use mezzo_journal::Entry;
 use mezzo_proto::v1::TaskState;
 use serde_json::json;
@@ -46,7 +46,7 @@ fn thousand_crashes_give_few_messages() {
 
     let mut notifier = Notifier::default();
     let target = TargetId::new(None, "ops").unwrap();
-    let settings = Settings::new(&target, NewTarget::default(), None).unwrap();
+    let settings = TargetSecrets::new(&target, NewTarget::default(), None).unwrap();
     notifier.put(world.now(), target, settings, world.scheduler.journal()).unwrap();
 
     let mut messages = Vec::new();

@@ -2,7 +2,7 @@
 
 use mezzo_apps_core::OperationRequest;
 use mezzo_apps_model::api::VolumeState::{Replaced, Used};
-use mezzo_apps_model::backup::Phase;
+use mezzo_apps_model::backup::OperationPhase;
 
 use crate::backups::back_up_with_stop;
 use crate::data_restores::saved_shop;
@@ -56,7 +56,7 @@ fn crash(
         }
 
         let ended = finish(&mut world, &id);
-        let has_succeeded = ended.phase == Phase::Succeeded && has_result(&world);
+        let has_succeeded = ended.phase == OperationPhase::Succeeded && has_result(&world);
         assert!(has_succeeded, "after {effects} effects: {ended:#?}");
         assert_no_remains(&world);
     }

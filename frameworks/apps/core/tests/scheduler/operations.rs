@@ -3,7 +3,8 @@
 use mezzo_apps_core::{Command, Error, OperationRequest};
 use mezzo_apps_model::PathId;
 use mezzo_apps_model::backup::{
-    Operation, OperationKind, Phase, RoleStorage, SetBackups, StartBackup, StartMove, StartRestore,
+    Operation, OperationKind, OperationPhase, RoleStorage, SetBackups, StartBackup, StartMove,
+    StartRestore,
 };
 use mezzo_backups::{Repository, Snapshot, Storage};
 use mezzo_tests_scripted_master::Task;
@@ -132,7 +133,7 @@ pub fn finish(world: &mut World, id: &str) -> Operation {
 pub fn succeed(world: &mut World, request: OperationRequest) -> Operation {
     let id = start(world, request);
     let ended = finish(world, &id);
-    assert_eq!(ended.phase, Phase::Succeeded, "{ended:#?}");
+    assert_eq!(ended.phase, OperationPhase::Succeeded, "{ended:#?}");
     ended
 }
 
@@ -140,14 +141,14 @@ pub fn succeed(world: &mut World, request: OperationRequest) -> Operation {
 #[track_caller]
 pub fn await_failure(world: &mut World, id: &str) -> String {
     let ended = finish(world, id);
-    assert_eq!(ended.phase, Phase::Failed, "{ended:#?}");
+    assert_eq!(ended.phase, OperationPhase::Failed, "{ended:#?}");
     ended.error.unwrap()
 }
 
 /// Reports the presence of its client to each move that is about to stop its set.
 pub fn report_clients(world: &mut World) {
     for operation in unfinished(world) {
-        if operation.kind == OperationKind::Move && operation.phase == Phase::Stopping {
+        if operation.kind == OperationKind::Move && operation.phase == OperationPhase::Stopping {
             _ = world.execute(Command::ContinueCopy(operation.id));
         }
     }

@@ -3,7 +3,7 @@
 use mezzo_apps_core::{Change, Command, Error, OperationRequest, VolumeId};
 use mezzo_apps_model::COMPOSE_SERVICE_LABEL;
 use mezzo_apps_model::api::VolumeState::{self, Contested, Kept, Used};
-use mezzo_apps_model::backup::{Phase, StartMove};
+use mezzo_apps_model::backup::{OperationPhase, StartMove};
 use mezzo_backups::{ErrorKind, Repository};
 use serde_json::json;
 
@@ -37,7 +37,7 @@ fn restore_gives_the_instance_new_volumes_with_the_paused_state() {
         (home, vec![world.disks.content(&new)]),
         (agent, world.steps.contents(&snapshot.id))
     );
-    assert_eq!(finish(&mut world, &operation).phase, Phase::Succeeded);
+    assert_eq!(finish(&mut world, &operation).phase, OperationPhase::Succeeded);
     assert_eq!(world.cluster.volumes().len(), 2);
 
     succeed(&mut world, back_up());
@@ -82,7 +82,7 @@ fn update_during_the_standstill_starts_no_task_on_the_old_volume() {
     run_until_step(&mut world, Work::Snapshot);
     world.put(&[json!({"id": DB, "cmd": "v2", "mem": 512})]);
 
-    assert_eq!(finish(&mut world, &operation).phase, Phase::Succeeded);
+    assert_eq!(finish(&mut world, &operation).phase, OperationPhase::Succeeded);
     assert_eq!(world.commands(DB), ["v2"]);
     assert_no_remains(&world);
 }
@@ -174,7 +174,7 @@ fn assert_waits_for_choice(world: &mut World) {
 
 #[test]
 fn instance_waits_for_a_choice_if_the_backup_of_the_masters_lacks_the_end_of_its_move() {
-    for phase in [None, Some(Phase::Reserving), Some(Phase::Restoring)] {
+    for phase in [None, Some(OperationPhase::Reserving), Some(OperationPhase::Restoring)] {
         let mut world = database();
         let mut backup = world.records.clone();
         let moving = start(&mut world, move_db());

@@ -1,6 +1,6 @@
 //! Restores of the masters from a backup.
 
-use mezzo_apps_core::{Change, Command, Error, Misfit};
+use mezzo_apps_core::{AdoptionMisfit, Change, Command, Error};
 use mezzo_proto::v1::TaskState;
 use mezzo_types::Resources;
 use serde_json::json;
@@ -149,7 +149,7 @@ fn app_with_other_volumes_cannot_adopt_a_task_and_keeps_its_data_when_it_is_remo
     world.restore(&backup);
     world.run(5.0);
     let refusal = world.execute(Command::Adopt(id("/db")));
-    assert!(matches!(refusal, Err(Error::NotAdoptable(_, Misfit::Volumes))), "{refusal:?}");
+    assert!(matches!(refusal, Err(Error::NotAdoptable(_, AdoptionMisfit::Volumes))), "{refusal:?}");
 
     world.change(Change::RemoveApp(id("/db")));
     world.run(60.0);
@@ -233,7 +233,10 @@ fn user_chooses_between_two_databases_with_the_same_index() {
     world.cluster.set_unreachable(before[0].0, false);
     world.run(60.0);
     let refusal = world.execute(Command::Adopt(id("/db")));
-    assert!(matches!(refusal, Err(Error::NotAdoptable(_, Misfit::Rivals(_)))), "{refusal:?}");
+    assert!(
+        matches!(refusal, Err(Error::NotAdoptable(_, AdoptionMisfit::Rivals(_)))),
+        "{refusal:?}"
+    );
 
     let empty = world.ids("/db").into_iter().find(|other| *other != task).unwrap();
     world.cluster.report(&empty, TaskState::TaskKilled);

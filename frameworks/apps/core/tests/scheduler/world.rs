@@ -10,7 +10,7 @@ use mezzo_apps_core::{
     OperationRequest, Plan, Request, Scheduler, Source, VolumeId, VolumeStanding, WaitingTask,
 };
 use mezzo_apps_model::api::{DeploymentState, Progress, StartRun};
-use mezzo_apps_model::backup::{Operation, Phase};
+use mezzo_apps_model::backup::{Operation, OperationPhase};
 use mezzo_apps_model::routing::Counts;
 use mezzo_apps_model::{Definitions, Parser, PathId, Seconds, Settings, VolumeKey};
 use mezzo_harms::{Action, Confirmation, HarmKind, Impact};
@@ -594,7 +594,7 @@ impl World {
     /// Exempts the tasks that an operation stops from the minimum health.
     fn excuse_standstill(&mut self, app: &PathId) {
         let operations = self.scheduler.operations(&app.parent().unwrap_or_default());
-        if operations.iter().any(|operation| operation.phase == Phase::Stopping) {
+        if operations.iter().any(|operation| operation.phase == OperationPhase::Stopping) {
             let stopping = self.scheduler.instances(app).filter(|instance| instance.task.stopping);
             self.checker.killed.extend(stopping.map(|instance| instance.task_id().to_string()));
         }

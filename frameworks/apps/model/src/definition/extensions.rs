@@ -7,9 +7,9 @@ use serde::Serialize;
 
 use super::{Patch, is_default};
 use crate::{
-    AllowFrom, BackupMode, ConfigFile, DockerCheck, FileMode, FileOwner, ImageVolumes, Instances,
-    Lifecycle, OnFailure, Overlap, PathId, PreStop, ProjectMount, Promote, RestartPolicy, Route,
-    Seconds,
+    AllowFrom, BackupMode, ConfigFile, DockerCheck, FileMode, FileOwner, ImageVolumes,
+    InstanceRule, Lifecycle, OnFailure, Overlap, PathId, PreStop, ProjectMount, Promote,
+    RestartPolicy, Route, Seconds,
 };
 
 /// The fields of the [`Extensions`](crate::Extensions) that a request sets.
@@ -17,7 +17,7 @@ use crate::{
 #[serde(rename_all = "camelCase")]
 pub struct ExtensionFields {
     #[serde(skip_serializing_if = "is_default")]
-    pub instances: Option<Instances>,
+    pub instances: Option<InstanceRule>,
     #[serde(skip_serializing_if = "is_default")]
     pub autoscale: Patch<AutoscaleFields>,
     #[serde(skip_serializing_if = "is_default")]

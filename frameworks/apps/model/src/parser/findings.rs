@@ -33,7 +33,7 @@ const DISTANT_INPUTS: [(&str, &[&str]); 11] = [
 ];
 
 #[derive(Default)]
-pub(super) struct Findings {
+pub(super) struct ParserFindings {
     errors: Invalid,
     /// Paths of the values that the definition lacks because of an error.
     dropped: Vec<String>,
@@ -41,7 +41,7 @@ pub(super) struct Findings {
     removed_items: BTreeMap<String, usize>,
 }
 
-impl Findings {
+impl ParserFindings {
     /// Reads `body` without its unreadable values, which are removed. Fails with all errors if that
     /// is impossible.
     pub(super) fn read<T: DeserializeOwned>(&mut self, body: &mut Value) -> Result<T, Invalid> {

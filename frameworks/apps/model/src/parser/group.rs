@@ -7,7 +7,7 @@ use serde::de::IgnoredAny;
 use serde_json::Value;
 
 use super::{
-    Findings, Merge, Parser, Paths, json, member_id, pod_notation, requested_version,
+    Merge, Parser, ParserFindings, Paths, json, member_id, pod_notation, requested_version,
     resolve_dependencies,
 };
 use crate::api::ApplyMode;
@@ -171,7 +171,7 @@ impl<'a> Collector<'a> {
     }
 
     fn group(&mut self, id: &PathId, mut body: Value) -> Result<(), Invalid> {
-        let mut findings = Findings::default();
+        let mut findings = ParserFindings::default();
         let Outline { enforce_role, apps, groups, pods } = findings.read(&mut body)?;
         let paths =
             findings.take(json::read_object::<Paths>(&body)).and_then(|paths| paths.dependencies);

@@ -17,7 +17,7 @@ const ARCHIVES: [&str; 7] = [".tgz", ".tar.gz", ".tbz2", ".tar.bz2", ".txz", ".t
 pub(super) struct OldNotation {
     ports: Option<Vec<u16>>,
     uris: Vec<String>,
-    ip_address: Option<IpAddress>,
+    ip_address: Option<OldIpAddress>,
     container: OldContainer,
 }
 
@@ -46,7 +46,7 @@ enum DockerNetwork {
 
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-struct IpAddress {
+struct OldIpAddress {
     network_name: Option<String>,
     labels: Labels,
     discovery: Discovery,

@@ -11,7 +11,7 @@ use crate::{PathId, RouteKey};
 #[cfg_attr(test, derive(ts_rs::TS), ts(rename = "RouteOverview"))]
 pub struct Overview {
     pub routes: Vec<RouteStatus>,
-    #[cfg_attr(test, ts(as = "Vec<crate::typescript::RouterStatus>"))]
+    #[cfg_attr(test, ts(as = "Vec<crate::typescript::RouterStatusShape>"))]
     pub routers: Vec<RouterStatus>,
 }
 

@@ -9,8 +9,8 @@ use v1::volume::{Mode, Source, source};
 use super::{files, labels, secret, views};
 use crate::names::host_name;
 use crate::{
-    AllowFrom, App, Container, Docker, Engine, ExternalVolume, IpcMode, Launch, LinuxInfo, Network,
-    NetworkMode, Port, Volume, VolumeMode,
+    AllowFrom, App, Container, ContainerVolume, Docker, Engine, ExternalVolume, IpcMode, Launch,
+    LinuxInfo, Network, NetworkMode, Port, VolumeMode,
 };
 
 impl App {
@@ -214,7 +214,7 @@ fn allow_from(clients: &AllowFrom) -> v1::network_info::AllowFrom {
     message
 }
 
-fn volume(app: &App, volume: &Volume) -> v1::Volume {
+fn volume(app: &App, volume: &ContainerVolume) -> v1::Volume {
     let of_secret = volume.secret.as_ref().map(|name| Source {
         r#type: Some(source::Type::Secret as i32),
         secret: secret(app, name),

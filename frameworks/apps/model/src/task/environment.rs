@@ -13,12 +13,12 @@ use crate::{App, EnvValue, Labels, Launch, PodContainer, Port, run_variables};
 const LABEL_LENGTH_LIMIT: usize = 512;
 const LABEL_PREFIX: &str = "MARATHON_APP_LABEL_";
 
-type Variables = BTreeMap<String, String>;
+type TaskVariables = BTreeMap<String, String>;
 
 /// Returns Marathon's variables and the app's own variables, which take precedence. The variables
 /// of a run replace both.
 pub(super) fn build(app: &App, launch: &Launch, ports: &[Port<'_>]) -> v1::Environment {
-    let mut addresses = Variables::new();
+    let mut addresses = TaskVariables::new();
     if app.env.get(ADDRESS_VARIABLES_SWITCH) != Some(&EnvValue::Text("false".to_owned())) {
         addresses = of_ports(app, ports);
         addresses.insert("HOST".to_owned(), launch.host.clone());
@@ -44,7 +44,7 @@ pub(super) fn build(app: &App, launch: &Launch, ports: &[Port<'_>]) -> v1::Envir
     v1::Environment { variables: variables.collect() }
 }
 
-fn of_instance(app: &App, launch: &Launch) -> Variables {
+fn of_instance(app: &App, launch: &Launch) -> TaskVariables {
     let always = [
         ("MESOS_TASK_ID", launch.task_id.clone()),
         ("MARATHON_APP_ID", app.id.to_string()),
@@ -72,9 +72,13 @@ fn of_instance(app: &App, launch: &Launch) -> Variables {
 
 /// Returns the additional variables of a pod's container. Each container learns the endpoints of
 /// the whole pod.
-pub(super) fn of_container(pod: &App, container: &PodContainer, ports: &[Port<'_>]) -> Variables {
+pub(super) fn of_container(
+    pod: &App,
+    container: &PodContainer,
+    ports: &[Port<'_>],
+) -> TaskVariables {
     let mut variables =
-        Variables::from([("MARATHON_CONTAINER_ID".to_owned(), container.name.clone())]);
+        TaskVariables::from([("MARATHON_CONTAINER_ID".to_owned(), container.name.clone())]);
     let own = container.resources;
     for (name, amount) in [("CPUS", own.cpus), ("MEM", own.mem), ("DISK", own.disk)] {
         variables.insert(format!("MARATHON_CONTAINER_RESOURCE_{name}"), format!("{amount:?}"));
@@ -96,8 +100,8 @@ pub(super) fn of_container(pod: &App, container: &PodContainer, ports: &[Port<'_
     variables
 }
 
-fn of_ports(app: &App, ports: &[Port<'_>]) -> Variables {
-    let mut variables = Variables::new();
+fn of_ports(app: &App, ports: &[Port<'_>]) -> TaskVariables {
+    let mut variables = TaskVariables::new();
     let mut assigned = Vec::new();
     for (index, (port, defined)) in ports.iter().zip(app.ports()).enumerate() {
         let number = port.host_port.unwrap_or(port.container_port).to_string();
@@ -126,9 +130,9 @@ fn of_ports(app: &App, ports: &[Port<'_>]) -> Variables {
     variables
 }
 
-fn of_labels(labels: &Labels) -> Variables {
+fn of_labels(labels: &Labels) -> TaskVariables {
     let is_short = |text: &str| text.chars().count() < LABEL_LENGTH_LIMIT;
-    let mut variables: Variables = labels
+    let mut variables: TaskVariables = labels
         .iter()
         .map(|(key, value)| (format!("{LABEL_PREFIX}{}", variable_name(key)), value.clone()))
         .filter(|(name, value)| is_short(name) && is_short(value))

@@ -9,9 +9,9 @@ use v1::volume::{Source, source};
 
 use super::{checks, container, discovery, environment, labels, split_off};
 use crate::{
-    App, Check, CommandLine, ConfigFile, Container, Docker, Engine, EnvValue, Extensions,
-    HealthCheck, HealthCommand, HealthProtocol, HttpCheck, Launch, PodCheck, PodContainer,
-    PodResources, Port, Scheme, TcpCheck, Volume, VolumeMode, VolumeMount,
+    App, Check, CommandLine, ConfigFile, Container, ContainerVolume, Docker, Engine, EnvValue,
+    Extensions, HealthCheck, HealthCommand, HealthProtocol, HttpCheck, Launch, PodCheck,
+    PodContainer, PodResources, Port, Scheme, TcpCheck, VolumeMode, VolumeMount,
 };
 
 impl App {
@@ -159,16 +159,25 @@ fn files(pod: &App, container: &PodContainer) -> Vec<ConfigFile> {
 
 /// An ephemeral or persistent volume gets a relative path, which [`task`] moves to the pod's
 /// sandbox.
-fn volume(pod: &App, VolumeMount { name, mount_path, read_only }: VolumeMount) -> Volume {
+fn volume(pod: &App, VolumeMount { name, mount_path, read_only }: VolumeMount) -> ContainerVolume {
     let source = pod.pod_volumes.iter().find(|volume| volume.name == name);
     let (host, secret) =
         source.map(|source| (source.host.clone(), source.secret.clone())).unwrap_or_default();
     if secret.is_some() {
-        return Volume { container_path: mount_path, secret, ..Volume::default() };
+        return ContainerVolume {
+            container_path: mount_path,
+            secret,
+            ..ContainerVolume::default()
+        };
     }
     let mode = if read_only == Some(true) { VolumeMode::Ro } else { VolumeMode::Rw };
     let host_path = Some(host.unwrap_or(name));
-    Volume { container_path: mount_path, host_path, mode: Some(mode), ..Volume::default() }
+    ContainerVolume {
+        container_path: mount_path,
+        host_path,
+        mode: Some(mode),
+        ..ContainerVolume::default()
+    }
 }
 
 fn health_check(check: PodCheck, ports: &[Port<'_>]) -> HealthCheck {

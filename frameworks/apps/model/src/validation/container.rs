@@ -7,7 +7,8 @@ use mezzo_types::ContainerRequest;
 use super::{AMOUNT_MAX, can_translate, in_range, is_exactly_one, secret, text};
 use crate::external_volume::{DRIVER_OPTION, OPTION_PREFIX};
 use crate::{
-    App, Container, DiskType, Engine, ExternalVolume, Invalid, PersistentVolume, Volume, VolumeMode,
+    App, Container, ContainerVolume, DiskType, Engine, ExternalVolume, Invalid, PersistentVolume,
+    VolumeMode,
 };
 
 /// Maximum number of persistent volumes. Each offer is searched for a disk for each volume.
@@ -76,8 +77,8 @@ fn fields(app: &App, container: &Container, errors: &mut Invalid) {
     });
 }
 
-fn volume(app: &App, volume: &Volume, errors: &mut Invalid) {
-    let Volume {
+fn volume(app: &App, volume: &ContainerVolume, errors: &mut Invalid) {
+    let ContainerVolume {
         container_path: path,
         host_path,
         persistent,

@@ -146,7 +146,7 @@ fn target_of_0_3_passes_to_its_role_unless_its_author_has_left() {
 #[test]
 fn restricted_target_gets_only_what_its_author_may_view() {
     let mut world = World::new();
-    let mut settings = Settings::new(&id("shop/chat"), NewTarget::default(), None).unwrap();
+    let mut settings = TargetSecrets::new(&id("shop/chat"), NewTarget::default(), None).unwrap();
     settings.restrict_to_author();
     world.notifier.put(world.now, id("shop/chat"), settings, &world.journal).unwrap();
     world.round();
@@ -229,7 +229,7 @@ fn role_has_limited_targets() {
         world.put(&format!("shop/{number}"), NewTarget::default());
     }
 
-    let settings = Settings::new(&id("shop/more"), NewTarget::default(), None).unwrap();
+    let settings = TargetSecrets::new(&id("shop/more"), NewTarget::default(), None).unwrap();
     let refusal = world.notifier.put(world.now, id("shop/more"), settings, &world.journal);
     assert!(matches!(refusal, Err(TargetError::TooManyTargets(ROLE_TARGETS_MAX))));
     world.put("shop/chat", on_all());

@@ -73,7 +73,7 @@ fn simulate(seed: u64) {
             _ => {}
         }
 
-        for Request { ticket, message, .. } in world.round() {
+        for WebhookRequest { ticket, message, .. } in world.round() {
             let arrives = is_calm || below(2) == 0;
             if arrives {
                 let receiver = receivers.entry(ticket.target.clone()).or_default();

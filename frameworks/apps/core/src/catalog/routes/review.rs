@@ -13,7 +13,7 @@ use crate::Catalog;
 pub(crate) type NewApps<'a> = BTreeMap<&'a PathId, Option<&'a App>>;
 
 /// The decision about one route.
-pub(crate) struct Verdict<'a> {
+pub(crate) struct RouteVerdict<'a> {
     pub app: &'a App,
     pub route: Route,
     /// The position in `mezzo.routes`; `None` for a route from labels.
@@ -27,14 +27,14 @@ pub(crate) struct Verdict<'a> {
 impl Catalog {
     /// Checks each route of `apps` against the operator's rules, the unchanged apps and the other
     /// routes of `apps`.
-    pub(crate) fn review_routes<'a>(&self, apps: &NewApps<'a>) -> Vec<Verdict<'a>> {
+    pub(crate) fn review_routes<'a>(&self, apps: &NewApps<'a>) -> Vec<RouteVerdict<'a>> {
         let mut verdicts = Vec::new();
         for &app in apps.values().flatten() {
             let defined = app.mezzo.routes.iter().cloned().zip((0..).map(Some));
             let labeled = self.label_routes(app).routes.into_iter().map(|route| (route, None));
             for (route, index) in defined.chain(labeled) {
                 let is_new = !self.has_claim(app, &route);
-                verdicts.push(Verdict { app, route, index, refusal: None, is_new });
+                verdicts.push(RouteVerdict { app, route, index, refusal: None, is_new });
             }
         }
 
@@ -81,10 +81,10 @@ impl Catalog {
 
     fn check_new_claim(
         &self,
-        verdict: &Verdict<'_>,
+        verdict: &RouteVerdict<'_>,
         additions: &mut Additions,
     ) -> Result<(), RouteError> {
-        let Verdict { app, route, index, is_new: true, .. } = verdict else { return Ok(()) };
+        let RouteVerdict { app, route, index, is_new: true, .. } = verdict else { return Ok(()) };
         // Labels ask for all service ports. Such a route is published when its port is allowed.
         if index.is_some() {
             self.routes.check_port(route)?;

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::NewVolume;
 use crate::context::Context;
-use crate::instance::VolumeState;
+use crate::instance::VolumeCreation;
 use crate::kept_volumes::KeptReservation;
 use crate::offer::Offer;
 use crate::operations::data::Data;
@@ -105,7 +105,7 @@ impl InstanceVolumes {
             role,
             agent,
             disks: self.disks,
-            volume_state: VolumeState::Used,
+            volume_state: VolumeCreation::Used,
             precedence: 0,
             // 0 would mean that no record has known the instance.
             incarnation: 1,

@@ -7,7 +7,7 @@ use super::NewVolume;
 use crate::context::Context;
 use crate::offer::Offer;
 use crate::operations::data::{CurrentVolume, Data};
-use crate::project_volumes::{Stage, disk_demand};
+use crate::project_volumes::{VolumeStage, disk_demand};
 use crate::rooms::{Room, RoomId, Size};
 use crate::sets::{check_share, request_volume};
 use crate::{ProjectVolume, VolumeId, VolumeStanding};
@@ -17,16 +17,16 @@ use crate::{ProjectVolume, VolumeId, VolumeStanding};
 #[derive(Serialize, Deserialize)]
 #[serde(transparent)]
 pub(super) struct ProjectCopies {
-    entries: Vec<Entry>,
+    entries: Vec<PlannedCopy>,
 }
 
 #[derive(Serialize, Deserialize)]
-struct Entry {
+struct PlannedCopy {
     wanted: NewVolume,
     id: Option<VolumeId>,
 }
 
-impl Entry {
+impl PlannedCopy {
     fn record<'a>(&self, cx: &'a Context) -> Option<&'a ProjectVolume> {
         let volume = cx.volumes.get(self.id.as_ref()?)?;
         (volume.standing == VolumeStanding::Prepared).then_some(volume)
@@ -48,7 +48,7 @@ impl Entry {
 
 impl ProjectCopies {
     pub fn new(volumes: Vec<NewVolume>) -> ProjectCopies {
-        let entries = volumes.into_iter().map(|wanted| Entry { wanted, id: None });
+        let entries = volumes.into_iter().map(|wanted| PlannedCopy { wanted, id: None });
         ProjectCopies { entries: entries.collect() }
     }
 
@@ -133,7 +133,7 @@ impl ProjectCopies {
 
     pub fn make_current(self, cx: &mut Context) {
         for id in self.entries.into_iter().filter_map(|entry| entry.id) {
-            cx.volumes.make_current(&id, Stage::Used, &mut cx.store);
+            cx.volumes.make_current(&id, VolumeStage::Used, &mut cx.store);
         }
     }
 

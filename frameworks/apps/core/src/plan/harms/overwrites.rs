@@ -10,7 +10,7 @@ use mezzo_apps_model::{App, COMPOSE_SERVICE_LABEL, PathId, Timestamp};
 use mezzo_harms::{Harm, HarmKind, name_list};
 
 use super::Harms;
-use crate::projects::Record;
+use crate::projects::ReleaseRecord;
 
 /// Returns whether `later` differs from `earlier` only in the parts that no file has.
 pub(crate) fn only_restarts(later: &App, earlier: &App) -> bool {
@@ -62,7 +62,7 @@ fn later_release(harms: &Harms, current: &App, began_at: Timestamp) -> Option<(P
     let Some(record) = records.iter().find(|record| record.release.time == time) else {
         return Some((id.clone(), format!("the version {time}")));
     };
-    let undoes_failure = |failed: &&Record| {
+    let undoes_failure = |failed: &&ReleaseRecord| {
         failed.release.returned_by == Some(record.release.number) && failed.release.reason.is_some()
     };
     if record.began_at.is_some_and(|other| other <= began_at) || records.iter().any(undoes_failure)

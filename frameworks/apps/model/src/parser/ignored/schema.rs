@@ -11,7 +11,7 @@ use crate::App;
 use crate::parser::old_notation::OldNotation;
 use crate::parser::pod_notation::CONSTRAINT_KEYS;
 
-type Keys = &'static [&'static str];
+type KnownKeys = &'static [&'static str];
 
 /// Returns the keys of the object to which the keys `path` lead. An empty result allows any key, as
 /// in `labels`.
@@ -20,7 +20,7 @@ pub(super) fn known_keys(path: &[&str], is_pod: bool) -> Vec<&'static str> {
 }
 
 /// Covers the notation of pods, untagged enums, and the keys of Marathon that Mezzo does not store.
-fn keys_without_field(path: &[&str], is_pod: bool) -> Keys {
+fn keys_without_field(path: &[&str], is_pod: bool) -> KnownKeys {
     match path {
         [] if is_pod => {
             &["environment", "scaling", "scheduling", "linuxInfo", "legacySharedCgroups"]
@@ -45,7 +45,7 @@ fn keys_without_field(path: &[&str], is_pod: bool) -> Keys {
 }
 
 /// Returns the fields of the struct at `path` in `T`.
-fn fields<T: DeserializeOwned>(path: &[&str]) -> Keys {
+fn fields<T: DeserializeOwned>(path: &[&str]) -> KnownKeys {
     let found = Cell::default();
     // The probe supplies no values, so the result has no meaning.
     let _ = T::deserialize(Probe { path, found: &found });
@@ -57,7 +57,7 @@ fn fields<T: DeserializeOwned>(path: &[&str]) -> Keys {
 #[derive(Clone, Copy)]
 struct Probe<'a> {
     path: &'a [&'a str],
-    found: &'a Cell<Keys>,
+    found: &'a Cell<KnownKeys>,
 }
 
 impl<'de> Deserializer<'de> for Probe<'_> {
@@ -85,7 +85,7 @@ impl<'de> Deserializer<'de> for Probe<'_> {
     fn deserialize_struct<V: Visitor<'de>>(
         self,
         _: &'static str,
-        fields: Keys,
+        fields: KnownKeys,
         visitor: V,
     ) -> Result<V::Value, Error> {
         if self.path.is_empty() {
