@@ -18,8 +18,7 @@
 //! | `chronicle` | None; words the changes and failures for the [journal](mezzo_journal) |
 //! | `autoscaler` | The recent load of one app; chooses its number of instances |
 //! | `queue` | Apps that wait for offers |
-//! | `run_queue` | The waiting runs of gangs; lets the gangs of a role start in order |
-//! | `gang_reservation` | The resources that are kept for the gang that has waited longest |
+//! | `gangs` | The waiting runs of gangs in their order, and the resources that are kept for the gang that has waited longest |
 //! | `quota` | None; finds the limit that blocks a launch |
 //! | `agents` | Instances by agent, and drains |
 //! | `missing_agents` | Agents whose return ends an outage |
@@ -56,7 +55,7 @@ mod data_loss;
 mod deployments;
 mod error;
 mod event;
-mod gang_reservation;
+mod gangs;
 mod impact;
 mod index;
 mod inspection;
@@ -78,7 +77,6 @@ mod request;
 mod reservation_id;
 mod retired_reservations;
 mod rooms;
-mod run_queue;
 mod scheduler;
 mod seeds;
 mod sets;

@@ -11,7 +11,7 @@ use mezzo_toolkit::WaitingTask;
 
 use super::Scheduler;
 use crate::OfferStatistics;
-use crate::gang_reservation::{GangReservation, WaitOrigin};
+use crate::gangs::reservation::{GangReservation, WaitOrigin};
 use crate::queue::Need;
 use crate::quota::{CHECK_INTERVAL, Quotas};
 use crate::timers::Timer;

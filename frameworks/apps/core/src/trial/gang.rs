@@ -19,9 +19,10 @@ use super::gang_misfit::{GangMisfit, Shortfall};
 use super::relief::relieve;
 use super::{AppUsage, Listing, UNAVAILABLE, is_available};
 use crate::context::Context;
+use crate::gangs::placement::tied_groups;
 use crate::offer::Offer;
 use crate::quota::{Quotas, Shortage, quantities_of};
-use crate::workload::{check_machine, tied_groups};
+use crate::workload::check_machine;
 
 /// The number of a gang's tasks on each agent.
 pub(crate) type Places = BTreeMap<AgentId, u32>;

@@ -14,10 +14,10 @@ use mezzo_types::{AgentId, Now};
 
 use super::declined_offers::DeclinedOffers;
 use super::delays::backoff_policy;
-use super::gang_plan::GangPlan;
 use crate::context::Context;
+use crate::gangs::placement::GangPlan;
+use crate::gangs::run_queue::SHORT_DELAY;
 use crate::offer::Offer;
-use crate::run_queue::SHORT_DELAY;
 use crate::timers::{AppTimer, Timer};
 
 /// The pauses between tries that have started nothing. They keep a lasting conflict from becoming a

@@ -11,12 +11,12 @@ use mezzo_types::{AgentId, NetworkMode};
 use super::Workload;
 use super::external_volumes::check_external_volumes;
 use super::gang_attempt::GangAttempt;
-use super::gang_plan::{self, GangPlan, Rating};
 use super::places::{refusal, relaunch_obstacle};
 use super::scale_order::prepare_new_volume;
 use super::slots::SlotKey;
 use super::target::{Mark, RolloutStage, WorkloadKind, active};
 use crate::context::Context;
+use crate::gangs::placement::{self, GangPlan, Rating};
 use crate::instance::VolumeCreation;
 use crate::offer::Offer;
 use crate::project_volumes::PROJECT_VOLUMES_MAX;
@@ -346,7 +346,7 @@ impl Workload {
         }
 
         if let Some(first) = self.instances().next() {
-            cx.commits.push(gang_plan::commit(first, &mut known, used));
+            cx.commits.push(placement::commit(first, &mut known, used));
         }
         known.truncate(offers.len());
         offers.swap_with_slice(&mut known);

@@ -11,7 +11,7 @@ use mezzo_apps_model::{PathId, Timestamp};
 use mezzo_types::Now;
 
 use super::holder::Holder;
-use crate::run_queue::{RunQueue, SHORT_DELAY};
+use crate::gangs::run_queue::{RunQueue, SHORT_DELAY};
 use crate::trial::Places;
 use crate::workload::Workload;
 

@@ -46,9 +46,9 @@ use waiters::Waiters;
 
 use crate::chronicle::changes;
 use crate::context::Context;
+use crate::gangs::run_queue::RunQueue;
 use crate::offer::Offer;
 use crate::reservation_id::ReservationId;
-use crate::run_queue::RunQueue;
 use crate::store::{Snapshot, Table};
 use crate::timers::Timer;
 use crate::trial::{AppUsage, GangTrial, Places, WaiterTrial};

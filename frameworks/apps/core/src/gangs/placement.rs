@@ -13,7 +13,7 @@ use crate::{Instance, calls};
 
 /// The suitability of an agent that may run ranks. Lower values are better.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Rating {
+pub(crate) struct Rating {
     /// Agents with a lower penalty are filled first.
     pub penalty: (u32, bool),
     /// Number of instances of all apps on the agent, which decides between equally crowded agents.
@@ -30,7 +30,7 @@ struct RatedOffer {
 
 /// As many ranks as fit. The plan works on copies of the offers, so dropping it changes nothing.
 #[derive(Default)]
-pub(super) struct GangPlan {
+pub(crate) struct GangPlan {
     /// The position of each rank's offer, with the rank's resources.
     ranks: Vec<(usize, Allocation)>,
     /// The offers that were tried, without the resources of their ranks.
@@ -163,7 +163,7 @@ impl GangPlan {
 }
 
 /// Returns the COMMIT with the launches of the `used` offers. It has the id of the `first` rank.
-pub(super) fn commit(first: &Instance, offers: &mut [Offer], used: BTreeSet<usize>) -> Call {
+pub(crate) fn commit(first: &Instance, offers: &mut [Offer], used: BTreeSet<usize>) -> Call {
     let mut launches: BTreeMap<AgentId, Vec<_>> = BTreeMap::new();
     for position in used {
         let offer = &mut offers[position];
