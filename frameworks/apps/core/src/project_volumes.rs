@@ -427,6 +427,15 @@ impl ProjectVolumes {
         self.changed.pop_first()
     }
 
+    /// Returns whether each index lists exactly the recorded volumes.
+    pub fn is_indexed(&self) -> bool {
+        let mut expected = ProjectVolumes::default();
+        for volume in self.within(&PathId::root()) {
+            expected.index(volume.clone());
+        }
+        expected.by_key == self.by_key && expected.by_agent == self.by_agent
+    }
+
     /// Gives the volumes that claim a key another standing.
     fn demote(&mut self, key: &VolumeKey, standing: &VolumeStanding, store: &mut Store) {
         let claiming = self.named(key).filter(|volume| volume.claims_name());

@@ -14,6 +14,7 @@ mod demands;
 mod domains;
 mod effects;
 mod holds;
+mod invariants;
 mod inventory;
 mod members;
 mod migration;
@@ -61,8 +62,8 @@ use crate::volume_history::VolumeHistories;
 use crate::workload::{CommitAnswer, DeploymentProgress, Workload};
 use crate::workloads::Workloads;
 use crate::{
-    Catalog, Config, Effect, Event, ImageAgents, Input, InstanceId, Listing, RestoreError,
-    Violation, calls, retired_reservations, transfers, volume_deletions,
+    Catalog, Config, Effect, Event, ImageAgents, Input, InstanceId, Listing, RestoreError, calls,
+    retired_reservations, transfers, volume_deletions,
 };
 
 /// The state of the leading scheduler.
@@ -286,19 +287,6 @@ impl Scheduler {
 
     pub fn journal(&self) -> &Journal {
         &self.cx.journal
-    }
-
-    /// Checks the consistency of the whole state, for tests.
-    pub fn check_invariants(&self) -> Result<(), Violation> {
-        for workload in self.workloads.iter() {
-            workload.check_invariants()?;
-            let app = workload.id().clone();
-            if workload.versions().any(|version| self.catalog.app_version(&app, version).is_none())
-            {
-                return Err(Violation { app, rule: "each version in use must be stored" });
-            }
-        }
-        Ok(())
     }
 
     fn view(&self) -> View<'_> {
