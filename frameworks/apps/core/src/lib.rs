@@ -33,6 +33,7 @@
 //! | `volume_history` | The last backup of each volume, and the origin of its data |
 //! | `built_images` | The images that the cluster has built, the apps that need them, and the agents that keep them |
 //! | `census` | The unknown tasks that may use those volumes after a restore |
+//! | `volume_grant` | None; decides whether a task may start on its volumes |
 //! | `volume_writers` | Instances by the external volumes to which they write |
 //! | `volume_deletions` | None; stores the engine's requests to delete volumes |
 //! | `kept_volumes` | Volumes that wait for their app to return |
@@ -88,6 +89,7 @@ mod timers;
 mod transfers;
 mod trial;
 mod volume_deletions;
+mod volume_grant;
 mod volume_growth;
 mod volume_history;
 mod volume_writers;

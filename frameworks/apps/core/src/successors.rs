@@ -5,15 +5,11 @@
 //! a task has run on it since the restore, or if a user has chosen it.
 
 use mezzo_apps_model::{App, VolumeKey};
-use mezzo_toolkit::Mismatch;
 
 use crate::context::Context;
 use crate::kept_volumes::KeptReservation;
 use crate::project_volumes::VolumeWait;
 use crate::{Instance, VolumeId, VolumeStanding};
-
-/// The reason for which a waiting instance declines the offers of its volumes.
-pub(crate) const MISMATCH: Mismatch = Mismatch::Policy("a missing agent may have newer volumes");
 
 /// Returns whether a missing agent may have a volume that has taken the place of this volume.
 pub(crate) fn may_exist(id: &VolumeId, cx: &Context) -> bool {

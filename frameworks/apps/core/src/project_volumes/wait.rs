@@ -2,8 +2,16 @@
 
 use mezzo_apps_model::VolumeKey;
 use mezzo_apps_model::backup::OperationKind;
+use mezzo_toolkit::Mismatch;
 
 use super::Lock;
+
+const STRAY: &str = "a task that the backup lacks may use the volumes; adopt or remove the \
+                     project's held apps, which `mezzo app ls` lists";
+const INVENTORY: &str =
+    "the master's list of tasks must first show that no replaced task uses the volumes";
+const CONTESTED: &str = "the instance's volumes are contested";
+const OPERATION: &str = "a backup, restore or move has the volumes";
 
 /// The reason why a task cannot mount a volume now, with the command that ends the wait.
 #[derive(Debug, thiserror::Error)]
@@ -52,4 +60,26 @@ pub(crate) enum VolumeWait {
          an earlier volume with `mezzo app volumes keep`"
     )]
     Split(VolumeKey, VolumeKey),
+    #[error("{STRAY}")]
+    Stray,
+    #[error("{INVENTORY}")]
+    Inventory,
+    #[error("{CONTESTED}")]
+    Contested,
+    #[error("{OPERATION}")]
+    Operation,
+}
+
+/// Gives the reason for a declined offer, which names no volume.
+impl From<VolumeWait> for Mismatch {
+    fn from(wait: VolumeWait) -> Mismatch {
+        Mismatch::Policy(match wait {
+            VolumeWait::Successor { .. } => "a missing agent may have newer volumes",
+            VolumeWait::Stray => STRAY,
+            VolumeWait::Inventory => INVENTORY,
+            VolumeWait::Contested => CONTESTED,
+            VolumeWait::Operation => OPERATION,
+            _ => return Mismatch::Reservation,
+        })
+    }
 }

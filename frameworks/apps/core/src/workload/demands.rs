@@ -26,7 +26,7 @@ use mezzo_toolkit::{Demand, Mismatch, Placement, Rejections, Statement};
 use mezzo_types::AgentId;
 
 use super::Workload;
-use super::places::{additional_room, kept_places, relaunch_obstacle};
+use super::places::{additional_room, check_relaunch, kept_places};
 use super::target::{Mark, WorkloadKind};
 use crate::Instance;
 use crate::context::Context;
@@ -239,9 +239,7 @@ impl Workload {
         app: &App,
         cx: &Context,
     ) -> Option<Statement> {
-        if relaunch_obstacle(instance, cx).is_some() {
-            return None;
-        }
+        check_relaunch(app, instance, cx).ok()?;
         if !instance.is_resident() {
             let mut statement = Statement::new(&app.demand())?;
             statement.require_agent(&instance.agent.id);

@@ -11,7 +11,7 @@ use mezzo_types::{AgentId, NetworkMode};
 use super::Workload;
 use super::external_volumes::check_external_volumes;
 use super::gang_attempt::GangAttempt;
-use super::places::{refusal, relaunch_obstacle};
+use super::places::{check_relaunch, refusal};
 use super::scale_order::prepare_new_volume;
 use super::slots::SlotKey;
 use super::target::{Mark, RolloutStage, WorkloadKind, active};
@@ -19,10 +19,11 @@ use crate::context::Context;
 use crate::gangs::placement::{self, GangPlan, Rating};
 use crate::instance::VolumeCreation;
 use crate::offer::Offer;
-use crate::project_volumes::PROJECT_VOLUMES_MAX;
+use crate::project_volumes::{PROJECT_VOLUMES_MAX, VolumeWait};
 use crate::queue::Need;
 use crate::seeds::Seeds;
-use crate::{Goal, Instance, InstanceId, OfferStatistics, ProjectVolume, Task, successors, tenant};
+use crate::volume_grant::Grant;
+use crate::{Goal, Instance, InstanceId, OfferStatistics, Task, successors, tenant};
 
 /// Number of failures after which a task starts without the images of other apps, because these may
 /// be the cause. Each app still brings its files when it starts.
@@ -329,6 +330,7 @@ impl Workload {
             return;
         }
 
+        let Ok(grant) = Grant::for_task(app, 0, None, cx) else { return };
         let Some(run) = self.record.runs.active_mut(number) else { return };
         let (attempt, shared) = GangAttempt::begin(run, app, gang, cx);
         self.record.attempt = Some(attempt);
@@ -340,7 +342,7 @@ impl Workload {
             let offer = &mut known[position];
             let uuid = cx.last_restore.mark(cx.ids.next_uuid());
             let id = InstanceId::new(app.id.clone(), uuid, rank);
-            self.start_task(&template, (id, (Some(number), rank)), allocation, offer, cx);
+            self.start_task(&template, (id, (Some(number), rank)), allocation, &grant, offer, cx);
             statistics.record_used(cx.time(), &offer.agent().id);
             used.insert(position);
         }
@@ -409,13 +411,15 @@ impl Workload {
             } else {
                 self.next_slot(template.app, &agent, cx).1
             };
+            let grant =
+                Grant::for_task(template.app, index, None, cx).map_err(|wait| vec![wait.into()])?;
             let uuid = cx.last_restore.mark(cx.ids.next_uuid());
             let new_id = InstanceId::new(self.id().clone(), uuid, index);
             let allocation = offer.take(&template.demand, &new_id, cx)?;
 
             let key = self.next_slot(template.app, &agent, cx);
             let id = self.idle_instance(key).map_or(new_id, |idle| idle.id.clone());
-            self.start_task(template, (id, key), allocation, offer, cx);
+            self.start_task(template, (id, key), allocation, &grant, offer, cx);
         }
 
         template.idle_by_agent.remove(&offer.agent().id);
@@ -436,16 +440,17 @@ impl Workload {
         };
         let mut mismatches = self.bans(cx);
         mismatches.extend(refusal(app, &offer.agent().id, cx));
-        if successors::wait_of_mounts(app, index, cx).is_some() {
-            mismatches.push(successors::MISMATCH);
-        }
-        if let Some(mismatch) = check_unknown_users(app, index, &offer.agent().id, cx) {
-            cx.engine.search.intensify(cx.now);
-            mismatches.push(mismatch);
-        }
-        if !mismatches.is_empty() {
-            return Err(mismatches);
-        }
+        let grant = match Grant::for_task(app, index, None, cx) {
+            Ok(grant) if mismatches.is_empty() => grant,
+            Ok(_) => return Err(mismatches),
+            Err(wait) => {
+                if matches!(wait, VolumeWait::Stray | VolumeWait::Inventory) {
+                    cx.engine.search.intensify(cx.now);
+                }
+                mismatches.push(wait.into());
+                return Err(mismatches);
+            }
+        };
 
         let allocation = offer.take_from_room(app, &template.demand, cx)?;
         if let Some(job) = &self.instances.target().app.mezzo.job
@@ -460,7 +465,7 @@ impl Workload {
                 InstanceId::new(app.id.clone(), cx.last_restore.mark(cx.ids.next_uuid()), index)
             }
         };
-        self.start_task(template, (id, key), allocation, offer, cx);
+        self.start_task(template, (id, key), allocation, &grant, offer, cx);
         Ok(())
     }
 
@@ -542,9 +547,7 @@ impl Workload {
         offer: &mut Offer,
         cx: &mut Context,
     ) -> Result<(), Vec<Mismatch>> {
-        if let Some(problem) = relaunch_obstacle(instance, cx) {
-            return Err(vec![problem]);
-        }
+        let grant = check_relaunch(template.app, instance, cx).map_err(|problem| vec![problem])?;
         if let Some(later) = self.release_of_volumes(instance, template.app) {
             if self.has_given_up(later) {
                 return Err(vec![Mismatch::Policy("the instance's release has failed too often")]);
@@ -577,7 +580,7 @@ impl Workload {
 
         if let Some(allocation) = allocation {
             let place = (id.clone(), instance.slot());
-            self.start_task(template, place, allocation, offer, cx);
+            self.start_task(template, place, allocation, &grant, offer, cx);
         }
         Ok(())
     }
@@ -720,6 +723,7 @@ impl Workload {
         template: &Template,
         (id, (run, index)): (InstanceId, SlotKey),
         allocation: Allocation,
+        grant: &Grant,
         offer: &mut Offer,
         cx: &mut Context,
     ) {
@@ -749,11 +753,8 @@ impl Workload {
         let incarnation = previous.map_or(1, |previous| cx.last_restore.next_incarnation(previous));
         let agent = offer.agent().clone();
         let task_id = |container: Option<&str>| id.task_id(container, incarnation).to_string();
-        let volumes = cx.volumes.mounted(template.app, index);
         let launch = Launch {
-            volumes: volumes
-                .map(|volume| (volume.key.name.clone(), volume.id.to_string()))
-                .collect(),
+            volumes: grant.mounts().clone(),
             seeds: template.seeds.of(template.app, index, &cx.volumes),
             watches_volumes,
             search_domain: search_domain(template.app, cx),
@@ -822,30 +823,6 @@ impl Workload {
         successors::note_task(&instance, cx);
         self.instances.launch(instance, cx);
     }
-}
-
-/// Checks that no task that the records lack can have the volumes of an instance.
-fn check_unknown_users(app: &App, index: u32, agent: &AgentId, cx: &Context) -> Option<Mismatch> {
-    if may_have_stray(app, agent, cx) {
-        Some(Mismatch::Policy(
-            "a task that the backup lacks may use the volumes; adopt or remove the project's held \
-             apps, which `mezzo app ls` lists",
-        ))
-    } else if cx.volumes.mounted(app, index).any(ProjectVolume::awaits_inventory) {
-        Some(Mismatch::Policy(
-            "the master's list of tasks must first show that no replaced task uses the volumes",
-        ))
-    } else {
-        None
-    }
-}
-
-/// Returns whether an agent may run a task that is newer than the masters' backup, and beside which
-/// `app` must not start. Any app of the project may be the same writer under a new name.
-fn may_have_stray(app: &App, agent: &AgentId, cx: &Context) -> bool {
-    let Some(strays) = cx.census.strays_on(agent) else { return cx.last_restore.lacks_agents() };
-    let mut ids = strays.iter().filter_map(|task| InstanceId::parse(task.as_str()));
-    ids.any(|id| id.app == app.id || (app.writes_mounts() && id.app.parent() == app.id.parent()))
 }
 
 /// Checks the problems, the architecture and the region of an agent that is to get a new instance

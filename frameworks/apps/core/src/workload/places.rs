@@ -41,7 +41,8 @@ use crate::project_volumes::VolumeWait;
 use crate::quota::{CHECK_INTERVAL, Shortage};
 use crate::rooms::{Size, demand_outside_room};
 use crate::timers::Timer;
-use crate::{Goal, Instance, InstanceId, OfferStatistics, successors};
+use crate::volume_grant::Grant;
+use crate::{Goal, Instance, InstanceId, OfferStatistics};
 
 /// Maximum number of instances without a place that are examined after each event.
 const UNPLACED_MAX: usize = 32;
@@ -341,7 +342,7 @@ impl Workload {
             return Ok(());
         }
         let mismatch = if self.instances.target().is_pinned() {
-            relaunch_obstacle(instance, cx)
+            refusal(&instance.app, &agent.id, cx)
         } else {
             let mut mismatches = self.check_place(template, agent, cx).into_iter();
             mismatches.rfind(|mismatch| !agent.may_lack_facts_for(mismatch))
@@ -500,12 +501,10 @@ impl Workload {
     }
 }
 
-/// Checks that the volumes and the room for `app` exist, and are on the agent of `instance`.
+/// Checks that `app` may have its volumes, and that they and its room are on the instance's agent.
 fn check_home(app: &App, instance: &Instance, cx: &Context) -> Result<(), NoPlace> {
+    Grant::for_task(app, instance.index, Some(instance), cx)?;
     let Some(home) = cx.volumes.home(app, instance.index)? else { return Ok(()) };
-    if let Some(wait) = successors::wait_of_mounts(app, instance.index, cx) {
-        return Err(wait.into());
-    }
     let is_at_home = home.id == instance.agent.id;
 
     let mut needed = Size::of(&app.demand());
@@ -556,19 +555,13 @@ pub(super) fn refusal(app: &App, agent: &AgentId, cx: &Context) -> Option<Mismat
     cx.engine.conditions().get(agent).refusal(app.has_local_volumes())
 }
 
-/// Returns the problem for which an instance that is bound to its agent cannot start. It has no
-/// other agent, so it starts even on a broken network.
-pub(super) fn relaunch_obstacle(instance: &Instance, cx: &Context) -> Option<Mismatch> {
-    if instance.is_resident() {
-        if cx.kept.has_rival_of(instance) {
-            return Some(Mismatch::Policy("the instance's volumes are contested"));
-        }
-        if successors::wait_of_instance(instance, cx).is_some() {
-            return Some(successors::MISMATCH);
-        }
-        if cx.locked_instances.contains(&(instance.id.app.clone(), instance.index)) {
-            return Some(Mismatch::Policy("a backup, restore or move has the volumes"));
-        }
-    }
-    refusal(&instance.app, &instance.agent.id, cx)
+/// Checks that an instance that is bound to its agent can start `app`. It has no other agent, so it
+/// starts even on a broken network.
+pub(super) fn check_relaunch(
+    app: &App,
+    instance: &Instance,
+    cx: &Context,
+) -> Result<Grant, Mismatch> {
+    let grant = Grant::for_task(app, instance.index, Some(instance), cx)?;
+    refusal(&instance.app, &instance.agent.id, cx).map_or(Ok(grant), Err)
 }

@@ -177,6 +177,28 @@ fn restored_service_does_not_start_beside_its_renamed_successor() {
 }
 
 #[test]
+fn update_stops_no_writer_whose_replacement_would_wait_for_a_stray() {
+    let db =
+        |cmd| service("db", &["data"], json!({"cmd": cmd, "mezzo": {"progressDeadline": 900}}));
+    let mut world = with_apps(&[db("v1")]);
+    let tasks = world.ids("/shop/db");
+    let backup = world.records.clone();
+    release(&mut world, &[db("v1"), service("reports", &["data"], data_with("readOnly", true))]);
+    world.restore(&backup);
+    world.run(60.0);
+
+    world.put(&[db("v2")]);
+    world.run(60.0);
+    assert_eq!(world.ids("/shop/db"), tasks);
+    let explanation = world.explain("/shop/db");
+    assert!(explanation.contains("held apps, which `mezzo app ls` lists"), "{explanation}");
+
+    world.execute(Command::Discard(id("/shop/reports"))).unwrap();
+    world.run(120.0);
+    assert_eq!(world.commands("/shop/db"), ["v2"]);
+}
+
+#[test]
 fn writer_keeps_running_until_its_agent_allows_a_new_host_path() {
     let mut world = with_apps(&[service("db", &["data"], json!({}))]);
     let tasks = world.ids("/shop/db");
