@@ -65,7 +65,7 @@ fn section(findings: &[Finding]) -> String {
             Level::Warning => "WARNING",
             Level::Error => "ERROR",
         };
-        text += &line(level, check.as_str(), message);
+        text += &line(level, &**check, message);
         if let Some(remedy) = remedy {
             text += &line("", "  remedy:", remedy);
         }

@@ -21,7 +21,7 @@ pub enum Level {
 pub struct Finding {
     /// The daemon whose settings were checked; null for the machine or the cluster as a whole.
     pub daemon: Option<String>,
-    pub check: String,
+    pub check: Box<str>,
     pub level: Level,
     pub message: String,
     /// Null unless the level is `warning` or `error`.
@@ -85,7 +85,7 @@ pub struct Check(pub &'static str);
 
 impl Check {
     pub fn ok(self, message: impl Into<String>) -> Finding {
-        let check = self.0.to_owned();
+        let check = self.0.into();
         let message = message.into();
         Finding {
             daemon: None,

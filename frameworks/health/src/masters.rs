@@ -45,7 +45,7 @@ fn summarize(list: &ListMastersResponse) -> Finding {
 
 /// Judges the leader's disk.
 pub(crate) fn check_storage(facts: &Facts<'_>) -> Option<Vec<Finding>> {
-    let (metrics, leader) = (facts.metrics?, leader_of(facts)?);
+    let metrics = facts.metrics?;
     let is_set = |name| metrics.iter().any(|metric| metric.name == name && metric.value() > 0.0);
 
     let check = Check("storage");
@@ -62,13 +62,14 @@ pub(crate) fn check_storage(facts: &Facts<'_>) -> Option<Vec<Finding>> {
     } else {
         check.ok("the leader's disk accepts writes")
     };
-    let subject = Subject::cluster(host_of(leader));
+    let subject = Subject::cluster(leader_of(facts).map_or("masters", host_of));
     Some(vec![finding.into_problem("storage/leader", subject, "mezzo masters")])
 }
 
 /// Judges the leader's certificate, if it has one.
 pub(crate) fn check_certificate(facts: &Facts<'_>) -> Option<Vec<Finding>> {
-    let (metrics, leader) = (facts.metrics?, leader_of(facts)?);
+    let metrics = facts.metrics?;
+    let leader = leader_of(facts)?;
     let expiry =
         metrics.iter().find(|metric| metric.name == "tls/certificate_expiry_timestamp_seconds");
     let Some(expiry) = expiry else { return Some(Vec::new()) };

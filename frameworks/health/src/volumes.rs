@@ -291,6 +291,7 @@ pub(crate) fn check(facts: &Facts<'_>) -> Option<Vec<Finding>> {
         findings.push(CHECK.skipped(format!("the usage on some agents is unknown: {tally}")));
     }
 
+    // Any finding can carry the keys whose problems must not end yet.
     let mut last = findings.pop().unwrap_or_else(|| CHECK.ok("none"));
     let kept = usage.volumes.iter().filter(|volume| volume.keeps_problem(volumes));
     for key in kept.map(Volume::key).chain(usage.unknown_keys.iter().cloned()) {
