@@ -107,10 +107,22 @@ impl Projects {
         self.records.get(self.open.get(app)?).map(Box::as_ref)
     }
 
-    /// Returns whether a release of the app's project has succeeded.
-    pub fn has_succeeded(&self, release: &ReleaseId, app: &PathId) -> bool {
-        self.records.get(release).is_some_and(|record| record.has_succeeded())
-            && self.project_of(app).as_ref() == Some(&release.project)
+    /// Returns whether `release` has succeeded, and so has the release that gave an app of the same
+    /// project its `version`. Those two differ if `release` has left the app alone.
+    pub fn has_deployed(
+        &self,
+        release: &ReleaseId,
+        app: &PathId,
+        version: Option<Timestamp>,
+    ) -> bool {
+        let gives_version = |record: &&ReleaseRecord| {
+            record.release.apps.get(app).is_some_and(|entry| entry.after == version)
+        };
+        let origin = self.history(&release.project).iter().rfind(gives_version);
+
+        self.project_of(app).as_ref() == Some(&release.project)
+            && self.records.get(release).is_some_and(|record| record.has_succeeded())
+            && origin.is_none_or(ReleaseRecord::has_succeeded)
     }
 
     /// Returns whether an app is removed when its open release succeeds.

@@ -494,6 +494,7 @@ pub struct Progress {
     /// failed.
     pub replaced_settings: BTreeMap<PathId, Timestamp>,
     /// See [`PlanSummary::release`]. Once it has succeeded, the next release may replace its apps.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub release: Option<ReleaseId>,
     /// Time since the plan. An app without a deployment fails after its `progressDeadline`.
     pub waited: Seconds,

@@ -29,13 +29,13 @@ impl Scheduler {
     /// named release with all its instances, runs and routes, or did so until the next release.
     pub fn progress(&self, now: Now, query: &api::Progress, may_view: MayView) -> api::Deployment {
         // An apply that has waited for its turn can begin before the client asks again.
-        let has_succeeded =
-            |id| query.release.as_ref().is_some_and(|own| self.projects.has_succeeded(own, id));
         let is_lost =
             |(id, release): &(&PathId, &Option<Timestamp>)| self.release_of(id) != **release;
-        let mut open = query.releases.iter().filter(|app| !(is_lost(app) && has_succeeded(app.0)));
+        let mut judged = query.releases.iter().filter(|app @ (id, release)| {
+            !(is_lost(app) && self.was_deployed(query, id, **release))
+        });
 
-        let verdicts = open
+        let verdicts = judged
             .clone()
             .map(|(id, release)| self.judge(now, id, *release, query.waited.0, may_view));
         let settings =
@@ -46,7 +46,7 @@ impl Scheduler {
         let id = query.deployment_id.clone().unwrap_or_default();
         let known = DeploymentId::parse(&id).and_then(|id| self.deployment_status(id));
         let failure = known.as_ref().filter(|known| known.state == Failed).or_else(|| {
-            let (id, release) = open.find(is_lost)?;
+            let (id, release) = judged.find(is_lost)?;
             self.deployments.failure_since(id, (*release)?)
         });
         if let Some(failure) = failure
@@ -74,6 +74,17 @@ impl Scheduler {
 
     fn release_of(&self, id: &PathId) -> Option<Timestamp> {
         self.catalog.app(id).map(|app| app.config_version())
+    }
+
+    /// Returns whether the project's records show that an app has had a release with success. They
+    /// do not show the first run of a job.
+    fn was_deployed(&self, query: &api::Progress, id: &PathId, release: Option<Timestamp>) -> bool {
+        let may_need_run = |version| {
+            let app = self.catalog.app_version(id, version);
+            app.is_none_or(|app| app.mezzo.job.as_ref().is_some_and(Job::runs_when_created))
+        };
+        query.release.as_ref().is_some_and(|own| self.projects.has_deployed(own, id, release))
+            && !release.is_some_and(may_need_run)
     }
 
     pub(super) fn is_pending(&self, id: &PathId) -> bool {

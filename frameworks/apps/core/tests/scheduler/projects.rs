@@ -5,7 +5,7 @@ use mezzo_apps_model::api::DeploymentState;
 use mezzo_apps_model::project::Outcome::{
     self, Failed, PartlyReturned, Replaced, Returned, Running, Succeeded,
 };
-use mezzo_apps_model::project::Release;
+use mezzo_apps_model::project::{Release, ReleaseId};
 use serde_json::{Value, json};
 
 use crate::cluster::{ClusterExt, ROLE};
@@ -252,6 +252,31 @@ fn wait_succeeds_if_the_next_release_begins_right_after_the_success() {
         world.fail_over();
         assert_eq!(world.wait(&query), DeploymentState::Succeeded);
     }
+}
+
+#[test]
+fn success_of_one_release_excuses_no_app_of_another_release() {
+    let mut world = after(&[&pair("v1", "v1")]);
+    for app in pair("v2", "crash") {
+        world.request(world.define(&[app]), by_ann(Source::Command), false).unwrap();
+    }
+    let mut query = world.apply(&pair("v2", "crash")).unwrap();
+    query.release = Some(ReleaseId { project: id("/shop"), number: 2 });
+
+    world.run(60.0);
+    assert_eq!(running(&world), "web=v2 worker=v1");
+    assert_eq!(world.wait(&query), DeploymentState::Failed);
+}
+
+#[test]
+fn success_of_a_release_excuses_no_first_run_of_a_job() {
+    let job = |command| json!({"id": "/shop/seed", "cmd": command, "mezzo": {"job": {}}});
+    let mut world = after(&[&[service("web", "v1", &[])]]);
+    let query = world.apply(&[service("web", "v2", &[]), job("crash")]).unwrap();
+    world.run(60.0);
+
+    world.apply(&[service("web", "v2", &[]), job("exit")]).unwrap();
+    assert_eq!(world.wait(&query), DeploymentState::Failed);
 }
 
 #[test]
