@@ -1,7 +1,7 @@
 //! Decides whether a task may start on its volumes, for both kinds of volume.
 //!
-//! A launch needs a [`Grant`], and so does the stop of a task that is to be replaced. No update
-//! therefore stops a task whose replacement would have to wait for its volumes.
+//! A launch needs a [`Grant`]. An update asks for one before it stops a task, so that the
+//! replacement need not wait for its volumes.
 
 use std::collections::BTreeMap;
 

@@ -79,7 +79,15 @@ impl From<VolumeWait> for Mismatch {
             VolumeWait::Inventory => INVENTORY,
             VolumeWait::Contested => CONTESTED,
             VolumeWait::Operation => OPERATION,
-            _ => return Mismatch::Reservation,
+            VolumeWait::Missing(_)
+            | VolumeWait::Locked(_)
+            | VolumeWait::Standstill { .. }
+            | VolumeWait::Unconfirmed { .. }
+            | VolumeWait::External { .. }
+            | VolumeWait::Rivals { .. }
+            | VolumeWait::Unreadable(_)
+            | VolumeWait::Role(_)
+            | VolumeWait::Split(..) => return Mismatch::Reservation,
         })
     }
 }

@@ -330,6 +330,7 @@ impl Workload {
             return;
         }
 
+        // No definition gives a gang volumes.
         let Ok(grant) = Grant::for_task(app, 0, None, cx) else { return };
         let Some(run) = self.record.runs.active_mut(number) else { return };
         let (attempt, shared) = GangAttempt::begin(run, app, gang, cx);
