@@ -2,12 +2,13 @@
 //!
 //! Each file in `records/` has the keys and values that a version wrote for [`scenario`]. Never
 //! change these files. After adding a field, make the scenario use it, and add a file:
-//! `MEZZO_RECORD_TO=FILE cargo test -p mezzo-apps-core records::`.
+//! `MEZZO_RECORD_TO=FILE cargo test -p mezzo-apps-core records::`. `MEZZO_LIST_TO=FILE` then
+//! writes `volumes.txt`, which must only gain lines.
 
 use std::collections::BTreeSet;
 
 use mezzo_apps_core::{Change, Command, Config, Effect, OperationRequest, Scheduler};
-use mezzo_apps_model::api::{DeploymentState, RunCommand};
+use mezzo_apps_model::api::{DeploymentState, RunCommand, Volume};
 use mezzo_apps_model::backup::{ForgetBackups, InspectBackups, StartMove};
 use mezzo_backups::ErrorKind;
 use mezzo_types::Now;
@@ -399,6 +400,34 @@ fn scheduler_continues_from_each_sample() {
         }));
         assert!(status("/job").next_run_at.is_some());
     }
+}
+
+/// `records/volumes.txt` has the list that each sample gave when it was added.
+#[test]
+fn each_sample_lists_the_same_volumes() {
+    let mut listed = String::new();
+    for (number, sample) in (1..).zip(SAMPLES) {
+        let mut world = World::new(0);
+        world.records = parse(sample);
+        // The second leader reads the migrated records.
+        world.fail_over();
+        world.fail_over();
+
+        for volume in world.scheduler.volumes(&id("/")) {
+            let Volume { app, name, index, id, role, host, size_mb, state, users, .. } = volume;
+            let kind = if volume.of_project { "project" } else { "instance" };
+            let users = Vec::from_iter(users.iter().map(ToString::to_string)).join(",");
+            listed += &format!(
+                "{number} {kind} {app} {name}[{index}] {id} {role} {host} {size_mb} {state:?} [{users}]\n"
+            );
+        }
+    }
+
+    if let Some(path) = std::env::var_os("MEZZO_LIST_TO") {
+        #[expect(clippy::disallowed_methods, reason = "a developer records a sample")]
+        std::fs::write(path, &listed).unwrap();
+    }
+    assert_eq!(listed, include_str!("records/volumes.txt"));
 }
 
 #[test]
