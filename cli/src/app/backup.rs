@@ -11,11 +11,11 @@
 //! | `operations` | lists, follows and cancels the scheduler's operations |
 
 mod archive;
-mod copy;
+pub(super) mod copy;
 mod definitions;
 mod history;
 mod moves;
-mod operations;
+pub(super) mod operations;
 mod restore;
 mod scope;
 mod selection;
@@ -59,14 +59,14 @@ pub(super) enum DataCommand {
     /// Move the volumes of an app or a project to another agent, with all instances that mount
     /// them. The former volumes are kept.
     Move(moves::MoveArguments),
-    /// List the running and recent backups, restores and moves.
+    /// List the running and recent backups, restores, moves, imports and exports.
     Operations {
         /// App, project or group whose operations to list.
         #[arg(default_value = "/")]
         name: RelativeId,
     },
-    /// Cancel the backups, restores and moves of an app or a project. The apps continue on their
-    /// current volumes.
+    /// Cancel the backups, restores, moves, imports and exports of an app or a project. The apps
+    /// continue on their current volumes.
     Cancel {
         #[command(flatten)]
         app: Name,

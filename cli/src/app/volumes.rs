@@ -9,7 +9,8 @@ use std::io::{self, IsTerminal, Read};
 
 use hyper::Method;
 use mezzo_access::SchedulerKind;
-use mezzo_apps_model::api::{PREFIX, StartTransfer, Volume, VolumeState};
+use mezzo_apps_model::api::{PREFIX, Volume, VolumeState};
+use mezzo_apps_model::backup::{Direction, StartTransfer};
 use mezzo_apps_model::{PathId, Timestamp};
 use mezzo_sdk::v1::master::response::GetFrameworks;
 use mezzo_text::megabytes;
@@ -173,7 +174,7 @@ impl TransferArguments {
                 .hint("add `< FILE.tar` to the command"));
         }
 
-        let (project, request) = self.request(client, is_new).await?;
+        let (project, request) = self.request(client, Direction::Import, is_new).await?;
         let name = request.name.clone();
         let index = request.index.unwrap_or(0);
         let is_target = |volume: &Volume| volume.name == name && volume.index == index;
@@ -207,20 +208,22 @@ impl TransferArguments {
             .hint("add `> FILE.tar` to the command"));
         }
 
-        let (project, request) = self.request(client, false).await?;
+        let (project, request) = self.request(client, Direction::Export, false).await?;
         transfer::export(client, &project, request, Interrupts::listen()?.next()).await
     }
 
     async fn request(
         &self,
         client: &Client,
+        direction: Direction,
         is_new: bool,
     ) -> Result<(PathId, StartTransfer), Failure> {
         let names = Names::fetch(client, &self.project.find_project(client).await?).await?;
         let (name, index) = names.resolve(&self.volume, is_new)?;
 
         let role = Defaults::of(&client.global).role_in(&names.project).map(str::to_owned);
-        let request = StartTransfer { name, index: self.index.or(index), role, stop: self.stop };
+        let index = self.index.or(index);
+        let request = StartTransfer { direction, name, index, role, stop: self.stop };
         Ok((names.project, request))
     }
 }

@@ -259,7 +259,7 @@ fn assert_ann_is_forbidden(secured: &Secured, vault: &Value, task: &Value, deplo
         ("POST", "/mezzo/v1/rebalance/bank/missing", json!({})),
         ("POST", "/mezzo/v1/replace/bank/vault", json!({ "index": 0, "dryRun": true })),
         ("POST", "/mezzo/v1/volumes/bank/vault", json!([])),
-        ("POST", "/mezzo/v1/transfers/bank/vault", Null),
+        ("POST", "/mezzo/v1/transfer/bank", Null),
         ("POST", "/mezzo/v1/restart", json!({ "apps": ["/bank/missing"] })),
         ("PUT", "/mezzo/v1/domains/bank.test?role=shop", Null),
         ("DELETE", "/mezzo/v1/domains/bank.test", Null),
@@ -311,8 +311,9 @@ fn assert_ann_cannot_use_volume(secured: &Secured, project: &str, role: &str) {
     // The volume of an app without an image allows no transfer at all.
     secured.expect(200, "ops", "DELETE", &format!("/v2/apps{project}/db?force=true"), &Null);
     wait("the end of the app", || (list("ops")[0]["state"] == "kept").then_some(()));
-    for endpoint in ["export", "import"] {
-        forbid("POST", &path(endpoint), json!({ "name": "data", "role": "shop", "stop": true }));
+    for direction in ["export", "import"] {
+        let body = json!({ "direction": direction, "name": "data", "role": "shop", "stop": true });
+        forbid("POST", &path("transfer"), body);
     }
     for method in ["POST", "DELETE"] {
         let body = json!([id]);

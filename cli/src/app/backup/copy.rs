@@ -17,7 +17,7 @@ use crate::app::progress;
 use crate::output::failure::Failure;
 use crate::task::session::archive::{Pipe, command, exchange};
 
-/// The scheduler gives a move up after a minute without a sign of life.
+/// The scheduler gives a copy up after a minute without a sign of life.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// A task cannot set the labels of SELinux, which belong to the agent's machine.
@@ -53,8 +53,11 @@ async fn copy_and_confirm(
     work: &ClientCopy,
     filter: &[&str],
 ) -> Result<(), Failure> {
-    let source = operations::connect(client, &work.source).await?;
-    let target = operations::connect(client, &work.target).await?;
+    let (Some(source), Some(target)) = (&work.source, &work.target) else {
+        return Err(Failure::new("the scheduler has not named both tasks of the move"));
+    };
+    let source = operations::connect(client, source).await?;
+    let target = operations::connect(client, target).await?;
 
     for path in &work.paths {
         copy_volume(&source, &target, path, filter).await?;
@@ -63,19 +66,24 @@ async fn copy_and_confirm(
         exchange(&target.0, &target.1, sync, Pipe::close).await?.0?;
     }
 
+    confirm(client, id).await.map(drop)
+}
+
+/// Reports that all data has been copied, and returns the operation's state afterwards.
+pub(in crate::app) async fn confirm(client: &Client, id: &str) -> Result<Operation, Failure> {
     // The scheduler may have a new leader by now.
     let path = format!("{}/confirm", operations::path(id));
     progress::watch(client, async |client| {
         let operation: Operation = client.get(&operations::path(id)).await?;
         if operation.phase == OperationPhase::Copying {
-            client.call::<Operation>(Method::POST, &path, None).await?;
+            return client.call(Method::POST, &path, None).await.map(Some);
         }
-        Ok(Some(()))
+        Ok(Some(operation))
     })
     .await
 }
 
-async fn keep_alive(client: &Client, id: &str) -> Infallible {
+pub(in crate::app) async fn keep_alive(client: &Client, id: &str) -> Infallible {
     loop {
         sleep(KEEP_ALIVE_INTERVAL).await;
         if report_presence(client, id).await.is_err() {
@@ -84,7 +92,7 @@ async fn keep_alive(client: &Client, id: &str) -> Infallible {
     }
 }
 
-/// Tells the scheduler that this client is there to copy the data of the move `id`.
+/// Tells the scheduler that this client is there to copy the data of the operation `id`.
 pub(super) async fn report_presence(client: &Client, id: &str) -> Result<Operation, RequestError> {
     client.call(Method::POST, &format!("{}/keep-alive", operations::path(id)), None).await
 }

@@ -1,4 +1,4 @@
-//! Lists, follows and cancels backups, restores and moves.
+//! Lists, follows and cancels operations on volumes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -31,16 +31,19 @@ pub(super) async fn list(client: &Client, id: &PathId) -> Result<Vec<Operation>,
     client.get(&format!("{PREFIX}/operations{id}")).await
 }
 
-pub(super) fn path(id: &str) -> String {
+pub(in crate::app) fn path(id: &str) -> String {
     format!("{PREFIX}/operation/{id}")
 }
 
-pub(super) async fn cancel(client: &Client, id: &str) -> Result<Operation, RequestError> {
+pub(in crate::app) async fn cancel(client: &Client, id: &str) -> Result<Operation, RequestError> {
     client.call(Method::DELETE, &path(id), None).await
 }
 
 /// Connects to the agent of a step. The returned task has only its ids.
-pub(super) async fn connect(client: &Client, step: &StepTask) -> Result<(Agent, Task), Failure> {
+pub(in crate::app) async fn connect(
+    client: &Client,
+    step: &StepTask,
+) -> Result<(Agent, Task), Failure> {
     let task = Task {
         framework_id: logs::framework_id(client).await?,
         task_id: TaskId { value: step.task_id.clone() },
@@ -58,8 +61,10 @@ pub(super) async fn cancel_all(client: &Client, id: &PathId) -> Result<(), Failu
     let mut running = list(client, id).await?;
     running.retain(|operation| !operation.phase.has_ended());
     if running.is_empty() {
-        return Err(Failure::new(format!("{id} has no running backup, restore or move"))
-            .hint(format!("`mezzo app rollback {id}` undoes a deployment")));
+        return Err(Failure::new(format!(
+            "{id} has no running backup, restore, move, import or export"
+        ))
+        .hint(format!("`mezzo app rollback {id}` undoes a deployment")));
     }
 
     // Begin with the queued operations, which would otherwise start.

@@ -5,7 +5,7 @@ use std::thread;
 
 use mezzo_apps_compose::Import;
 use mezzo_apps_model::PathId;
-use mezzo_apps_model::api::StartTransfer;
+use mezzo_apps_model::backup::{Direction, StartTransfer};
 
 use crate::app::client::Client;
 use crate::app::volumes;
@@ -29,7 +29,8 @@ pub(super) async fn send(
     thread::spawn(move || _ = report.send(pack(&local, &writer)));
 
     let name = import.volume.clone();
-    let request = StartTransfer { name, role: role.cloned(), stop: true, index: None };
+    let direction = Direction::Import;
+    let request = StartTransfer { direction, name, role: role.cloned(), stop: true, index: None };
     let imported = volumes::import(client, project, request, reader).await;
     match packed.try_recv() {
         Ok(Err(error)) if error.kind() != io::ErrorKind::BrokenPipe => Err(failed(error)),

@@ -1,33 +1,30 @@
-//! Runs tar in the task of a [`Transfer`].
+//! Runs tar in the task of an import or an export.
 
 use std::io::{self, Read, Write};
 use std::pin::pin;
-use std::time::Duration;
 
 use hyper::Method;
-use mezzo_apps_model::api::{PREFIX, StartTransfer};
-use mezzo_apps_model::{Direction, PathId, Transfer};
+use mezzo_apps_model::PathId;
+use mezzo_apps_model::api::PREFIX;
+use mezzo_apps_model::backup::{
+    ClientCopy, Operation, OperationKind, OperationPhase, StartTransfer,
+};
 use mezzo_sdk::Agent;
 use mezzo_sdk::v1::Task;
 use serde_json::json;
 use tokio::task::spawn_blocking;
-use tokio::time::timeout;
 
 use super::archive::{self, ArchiveError};
+use crate::app::backup::{copy, operations};
 use crate::app::client::Client;
-use crate::app::{progress, run};
-use crate::client::find;
+use crate::app::progress;
 use crate::output::failure::{Failure, note};
 use crate::task::session::archive::{Pipe, command, exchange};
 
-/// Time to wait for the job's task. A user of the volume that crashes cannot restart meanwhile.
-const START_TIMEOUT: Duration = Duration::from_secs(120);
-
-const TAR: [&str; 5] = ["/bin/tar", "--file=-", "--numeric-owner", "--directory", Transfer::PATH];
+const TAR: [&str; 4] = ["/bin/tar", "--file=-", "--numeric-owner", "--directory"];
 const CREATE: [&str; 2] = ["--create", "."];
 const EXTRACT: [&str; 4] =
     ["--extract", "--same-owner", "--same-permissions", "--warning=no-timestamp"];
-const SYNC: [&str; 3] = ["/bin/sync", "--file-system", Transfer::PATH];
 
 /// Fills a new volume, which takes the name once all of `source` is on the agent's disk.
 pub(super) async fn import(
@@ -45,24 +42,24 @@ pub(super) async fn import(
     };
     let source = opened.map_err(|error| Failure::of(&error))?;
 
-    let job = Job::start(client, project, Direction::Import, request).await?;
-    let copy = async |agent: &Agent, task: &Task| {
-        let size_mb =
-            client.status(&job.id).await?.app.mounts().iter().find_map(|mount| mount.size);
+    let transfer = Transfer::start(client, project, request).await?;
+    let copy = async |Mounted { agent, task, path, fixed_mb }| {
         let send = move |pipe: &mut Pipe| {
-            archive::copy_complete(source, &mut *pipe, size_mb)?;
+            archive::copy_complete(source, &mut *pipe, fixed_mb)?;
             pipe.close().map_err(ArchiveError::Write)
         };
 
-        match exchange(agent, task, command(&[&TAR[..], &EXTRACT].concat()), send).await? {
+        let tar = command(&[&TAR[..], &[&path], &EXTRACT].concat());
+        match exchange(&agent, &task, tar, send).await? {
             // tar knows why it has stopped reading.
             (Err(failure), Ok(()) | Err(ArchiveError::Write(_))) => return Err(failure),
             (_, Err(error)) => return Err(Failure::of(&error)),
             (Ok(()), Ok(())) => {}
         }
-        exchange(agent, task, command(&SYNC), Pipe::close).await?.0
+        let sync = command(&["/bin/sync", "--file-system", &path]);
+        exchange(&agent, &task, sync, Pipe::close).await?.0
     };
-    job.attend(copy, interrupt).await
+    transfer.attend(copy, interrupt).await
 }
 
 /// Writes a volume to stdout. The archive gets its end marker only after a success.
@@ -72,122 +69,113 @@ pub(super) async fn export(
     request: StartTransfer,
     interrupt: impl Future<Output = u8>,
 ) -> Result<(), Failure> {
-    let job = Job::start(client, project, Direction::Export, request).await?;
+    let transfer = Transfer::start(client, project, request).await?;
     let unwritable = |error| Failure::of(&ArchiveError::Write(error));
 
-    let copy = async |agent: &Agent, task: &Task| {
+    let copy = async |Mounted { agent, task, path, .. }| {
         let receive = |pipe: &mut Pipe| archive::copy_without_end(pipe, io::stdout());
-        let (remote, local) =
-            exchange(agent, task, command(&[&TAR[..], &CREATE].concat()), receive).await?;
+        let tar = command(&[&TAR[..], &[&path], &CREATE].concat());
+        let (remote, local) = exchange(&agent, &task, tar, receive).await?;
         remote.and(local.map_err(unwritable))
     };
-    let end = job.attend(copy, interrupt).await?;
+    let end = transfer.attend(copy, interrupt).await?;
 
     io::stdout().write_all(&end).and_then(|()| io::stdout().flush()).map_err(unwritable)
 }
 
-/// The job that locks and mounts the volume.
-struct Job<'a> {
-    client: &'a Client,
-    id: PathId,
-    direction: Direction,
+/// The task that has the volume, once no other task is in the way.
+struct Mounted {
+    agent: Agent,
+    task: Task,
+    path: String,
+    fixed_mb: Option<u64>,
 }
 
-impl<'a> Job<'a> {
+/// The operation that locks and mounts the volume.
+struct Transfer<'a> {
+    client: &'a Client,
+    id: String,
+    kind: OperationKind,
+}
+
+impl<'a> Transfer<'a> {
     async fn start(
         client: &'a Client,
         project: &PathId,
-        direction: Direction,
         request: StartTransfer,
-    ) -> Result<Job<'a>, Failure> {
-        let path = format!("{PREFIX}/{direction}{project}");
-        let id = client.call(Method::POST, &path, Some(json!(request))).await?;
-        Ok(Job { client, id, direction })
+    ) -> Result<Transfer<'a>, Failure> {
+        let path = format!("{PREFIX}/transfer{project}");
+        let [Operation { id, kind, .. }] =
+            client.call(Method::POST, &path, Some(json!(request))).await?;
+        Ok(Transfer { client, id, kind })
     }
 
-    /// Runs `copy` while no other task is in the way, and then confirms the transfer. The job ends
-    /// in any case.
+    /// Runs `copy`, and then confirms the transfer. The operation ends in any case.
     async fn attend<T>(
         &self,
-        copy: impl AsyncFnOnce(&Agent, &Task) -> Result<T, Failure>,
+        copy: impl AsyncFnOnce(Mounted) -> Result<T, Failure>,
         interrupt: impl Future<Output = u8>,
     ) -> Result<T, Failure> {
-        let copying = async {
-            let (agent, task) = self.connect().await?;
-            self.wait_for_lock().await?;
-            let value = copy(&agent, &task).await?;
-            // The scheduler may have a new leader, and the confirmation cannot be repeated.
-            self.wait_for_lock().await?;
-            Ok(value)
-        };
         // Each arm ends the transfer, so cancelling the other arms loses nothing.
         let copied = tokio::select! {
-            copied = copying => copied,
-            _ = interrupt => Err(Failure::new(format!("the {} was interrupted", self.direction))),
-            never = run::keep_alive(self.client, &self.id) => match never {},
+            copied = async { copy(self.connect().await?).await } => copied,
+            _ = interrupt => Err(Failure::new(format!("the {} was interrupted", self.kind))),
+            never = copy::keep_alive(self.client, &self.id) => match never {},
         };
 
-        let outcome = match copied {
+        match copied {
             Ok(value) => self.confirm().await.map(|()| value),
-            Err(failure) => Err(self.explain(failure).await),
-        };
-        if outcome.is_err() {
-            run::remove(self.client, &self.id).await;
+            Err(failure) => Err(self.give_up(failure).await),
         }
-        outcome
     }
 
-    /// Waits for the job's task, and connects to its agent.
-    async fn connect(&self) -> Result<(Agent, Task), Failure> {
-        let Ok(status) = timeout(START_TIMEOUT, run::wait_for_start(self.client, &self.id)).await
-        else {
-            let seconds = START_TIMEOUT.as_secs();
-            return Err(Failure::new(format!("{} did not start within {seconds} s", self.id)));
-        };
-
-        let task = run::last_task(self.client, &status?).await?;
-        let master = self.client.global.connect().await?;
-        let agent = master.agent(&find::agent(&master, &task.agent_id).await?).await?;
-        Ok((agent, task))
-    }
-
-    async fn wait_for_lock(&self) -> Result<(), Failure> {
+    /// Waits until the client may copy, and connects to the task's agent.
+    async fn connect(&self) -> Result<Mounted, Failure> {
         let mut is_announced = false;
-        progress::watch(self.client, async |client| {
-            let apps: Vec<String> = client.get(&self.path()).await?;
-            if !apps.is_empty() && !is_announced {
-                note(&format!("stopping {} until the {} ends", apps.join(", "), self.direction));
+        let operation = progress::watch(self.client, async |client| {
+            let operation: Operation = client.get(&operations::path(&self.id)).await?;
+            if !operation.stopped.is_empty() && !is_announced {
+                let apps = Vec::from_iter(operation.stopped.iter().map(PathId::as_str));
+                note(&format!("stopping {} until the {} ends", apps.join(", "), self.kind));
                 is_announced = true;
             }
-            Ok(apps.is_empty().then_some(()))
+            Ok((operation.copy.is_some() || operation.phase.has_ended()).then_some(operation))
         })
-        .await
+        .await?;
+
+        let failure = || Failure::new(format!("the {} could not begin", self.kind));
+        let ClientCopy { source, target, mut paths, fixed_mb } =
+            operation.copy.ok_or_else(failure)?;
+        let (step, path) = source.or(target).zip(paths.pop()).ok_or_else(failure)?;
+        let (agent, task) = operations::connect(self.client, &step).await?;
+        Ok(Mounted { agent, task, path, fixed_mb })
     }
 
     async fn confirm(&self) -> Result<(), Failure> {
-        match self.client.call(Method::POST, &self.path(), None).await {
-            Err(error) if error.is_temporary() && self.direction == Direction::Import => {
-                Err(Failure::from(error)
-                    .hint("the import may have succeeded; `mezzo app volumes ls` shows that"))
+        match copy::confirm(self.client, &self.id).await {
+            Ok(Operation { phase: OperationPhase::Succeeded, .. }) => Ok(()),
+            Ok(_) => Err(self.give_up(Failure::new(format!("the {} has failed", self.kind))).await),
+            Err(failure) if self.kind == OperationKind::Import => {
+                Err(failure
+                    .hint("the import may have succeeded; `mezzo app operations` shows that"))
             }
-            answer => Ok(answer?),
+            Err(failure) => Err(self.give_up(failure).await),
         }
     }
 
-    /// Adds the consequence to a failure, and prints the cause if the job's task has failed.
-    async fn explain(&self, failure: Failure) -> Failure {
-        if let Ok(status) = self.client.status(&self.id).await
-            && let Some(cause) = status.last_failure
+    /// Ends the operation. Adds its own error, if it has failed first, and the consequence.
+    async fn give_up(&self, mut failure: Failure) -> Failure {
+        // If the scheduler does not answer, the operation ends for lack of keep-alives.
+        if operations::cancel(self.client, &self.id).await.is_err()
+            && let Ok(Operation { error: Some(cause), .. }) =
+                self.client.get(&operations::path(&self.id)).await
         {
-            note(&format!("{} has failed: {}", self.id, cause.message));
+            failure = Failure::new(format!("{}: {cause}", failure.without_hint()));
         }
-        failure.hint(match self.direction {
-            Direction::Import => "nothing was imported, and the volume is unchanged",
-            Direction::Export => "the archive is incomplete; do not use it",
-        })
-    }
 
-    fn path(&self) -> String {
-        format!("{PREFIX}/transfers{}", self.id)
+        failure.hint(match self.kind {
+            OperationKind::Import => "nothing was imported, and the volume is unchanged",
+            _ => "the archive is incomplete; do not use it",
+        })
     }
 }

@@ -155,7 +155,7 @@ impl Context {
         self.engine.is_subscribed()
     }
 
-    /// Returns whether a transfer or an operation keeps an instance of `app` from starting.
+    /// Returns whether an operation keeps an instance of `app` from starting.
     pub fn locks_out(&self, app: &App) -> bool {
         let indexes = (app.id.clone(), 0)..=(app.id.clone(), u32::MAX);
         self.volumes.locks_out(app) || self.locked_instances.range(indexes).next().is_some()

@@ -7,9 +7,7 @@ use mezzo_limits::Excess;
 use mezzo_toolkit::master_limits::{ROLE_LIST_BYTES_MAX, ROLES_MAX, SizeError};
 use mezzo_types::TaskId;
 
-use crate::{
-    DeploymentId, DomainError, ImageError, InstanceId, OperationError, TransferError, VolumeId,
-};
+use crate::{DeploymentId, DomainError, ImageError, InstanceId, OperationError, VolumeId};
 
 /// The reason why a request was refused. The request changed nothing.
 #[derive(Debug, thiserror::Error)]
@@ -72,8 +70,6 @@ pub enum Error {
     Domain(#[from] DomainError),
     #[error(transparent)]
     Volume(#[from] VolumeError),
-    #[error(transparent)]
-    Transfer(#[from] TransferError),
     #[error(transparent)]
     Image(#[from] ImageError),
     #[error(transparent)]

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use mezzo_apps_model::api::{RunCommand, StartRun, StartTransfer};
+use mezzo_apps_model::api::{RunCommand, StartRun};
 use mezzo_apps_model::built::{BuildTaskId, KeptImage};
 use mezzo_apps_model::routing::{Counts, RouterSettings, Sample};
-use mezzo_apps_model::{App, DeclaredImage, Definitions, Direction, PathId, Timestamp};
+use mezzo_apps_model::{App, DeclaredImage, Definitions, PathId, Timestamp};
 use mezzo_journal::Report;
 use mezzo_proto::v1;
 use mezzo_types::{AgentId, FrameworkId, OfferId, Uuid16};
@@ -161,8 +161,6 @@ pub enum Change {
     RollBackProject { id: PathId, release: Option<u64>, with_data: bool },
     /// Adds a job that runs a command with the app's stable release, or else with its newest.
     Run(PathId, RunCommand),
-    /// Adds a job that locks and mounts a volume of this project.
-    Transfer(PathId, Direction, StartTransfer),
     /// Stops instances, and scales their apps down accordingly.
     KillAndScale(Vec<InstanceId>),
     /// Removes the entries for a host or TCP port from `mezzo.routes` of all apps.
@@ -201,15 +199,13 @@ pub enum Command {
     Rebalance(PathId),
     /// Starts a run of a job, or adds the run to the job's queue.
     StartRun(PathId, StartRun),
-    /// Reports that the client of a [`Change::Run`] or a [`Change::Transfer`] is still there.
+    /// Reports that the client of a [`Change::Run`] is still there.
     KeepAlive(PathId),
-    /// Removes the job of a successful transfer. An imported volume becomes current.
-    FinishTransfer(PathId),
     /// Forgets the backup storage of a role. Its snapshots stay, and running operations continue.
     RemoveBackupStorage(String),
-    /// Reports that the client of the move with this id is ready to copy the data, or still copies.
+    /// Reports that the client of the operation with this id is ready to copy, or still copies.
     ContinueCopy(String),
-    /// Confirms that the client has copied and synced all data. The move then switches the volumes.
+    /// Confirms that the client has copied and synced all data. New volumes then become current.
     ConfirmCopy(String),
     /// Ends the operation with this id. Before its switch, the apps continue on their old volumes.
     CancelOperation(String),

@@ -28,8 +28,7 @@
 //! | `sets` | The apps that mount those volumes; places, creates and deletes the volumes |
 //! | `seeds` | None; chooses the images that fill a new volume |
 //! | `rooms` | The CPUs and the memory that each project reserves beside its volumes |
-//! | `transfers` | None; locks a volume during an import or an export |
-//! | `operations` | Backups, restores and moves, with their tasks; the schedules, and the storage of each role |
+//! | `operations` | Backups, restores, moves, imports and exports, with their tasks; the schedules, and the storage of each role |
 //! | `volume_history` | The last backup of each volume, and the origin of its data |
 //! | `built_images` | The images that the cluster has built, the apps that need them, and the agents that keep them |
 //! | `census` | The unknown tasks that may use those volumes after a restore |
@@ -86,7 +85,6 @@ mod stray_instance;
 mod successors;
 mod tenant;
 mod timers;
-mod transfers;
 mod trial;
 mod volume_deletions;
 mod volume_grant;
@@ -113,7 +111,7 @@ pub use io::{
     Batch, Change, Command, Effect, Examination, Input, LaunchCheck, Pull, StopAnswer, StopCheck,
 };
 pub use mezzo_toolkit::{AgentProfile, WaitingTask};
-pub use operations::{OperationError, OperationPlan, OperationRequest};
+pub use operations::{OperationError, OperationPlan, OperationRequest, TransferError};
 pub use plan::{
     Action, ActionKind, DeploymentId, FoundImage, FoundImages, FoundSecrets, GroupTransition,
     ImageQuery, ImageQuestion, Plan, SecretQuery, Transition,
@@ -123,7 +121,6 @@ pub use queue::{OfferStatistics, QueueEntry, UnusedOffer};
 pub use quota::{QuotaUsage, Quotas};
 pub use request::{Request, Source};
 pub use scheduler::Scheduler;
-pub use transfers::TransferError;
 pub use trial::Listing;
 pub use volume_growth::{AgentDisk, Bound, DiskReading, MeasuredVolume, VolumeUse};
 pub use workload::Failure;

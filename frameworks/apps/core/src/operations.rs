@@ -1,11 +1,12 @@
-//! Backups, restores and moves of volumes.
+//! Backups, restores, moves, imports and exports of volumes.
 //!
 //! An *operation* is a stored sequence of phases. The phases that touch data run as *steps*: tasks
 //! of the set's role, which belong to no app. Each phase is stored before its task starts, and each
 //! step can be repeated, so a new leader continues where its predecessor has stopped.
 //!
 //! The operations of one project or app take turns. A repository thus has one writer, and the
-//! replicas of an app stop one after the other.
+//! replicas of an app stop one after the other. Imports and exports take no turn, because a client
+//! waits for them.
 //!
 //! Steps are no jobs, because nightly backups would push the users' versions out of the history of
 //! their groups, and would appear in `/v2`. A step's result needs the agent's own update, because
@@ -32,6 +33,7 @@ mod step_run;
 mod stop_checks;
 mod storages;
 mod task_spec;
+mod transfer;
 mod turns;
 mod wait;
 mod work;
@@ -59,6 +61,7 @@ use self::schedules::{BackupRecord, Schedules};
 use self::selector::Selector;
 use self::set_work::{Purpose, SetWork};
 use self::storages::Storages;
+pub use self::transfer::TransferError;
 use self::turns::Turns;
 use self::wait::OperationWait;
 use self::work::Work;
@@ -126,7 +129,7 @@ impl Operations {
         cx: &mut Context,
     ) -> Vec<String> {
         let mut ids = Vec::new();
-        for PlannedOperation { set, work, joins } in plan.orders {
+        for PlannedOperation { set, work, joins, .. } in plan.orders {
             ids.push(joins.unwrap_or_else(|| self.enqueue(set, work, author, cx)));
         }
         ids
@@ -139,7 +142,7 @@ impl Operations {
         author: Option<&str>,
         cx: &mut Context,
     ) -> String {
-        if work.is_exclusive() && !work.is_routine() {
+        if work.touches_data() && !work.is_routine() {
             chronicle::record_request(work.kind(), &set, "started", author, cx);
         }
 
@@ -176,7 +179,7 @@ impl Operations {
         Ok(())
     }
 
-    /// Notes that the client of a move is ready to copy, or still copies.
+    /// Notes that the client of an operation is ready to copy, or still copies.
     pub fn continue_copy(&mut self, id: &str) -> Result<(), Error> {
         let (operation, _) = self.change(id)?;
         Ok(operation.continue_copy()?)
@@ -196,18 +199,6 @@ impl Operations {
         self.storages.remove(role, &mut cx.store)?;
         chronicle::record_removed_storage(role, author, cx);
         Ok(())
-    }
-
-    /// Refuses an import or an export of a volume on which an operation works.
-    pub fn check_transfer(&self, job: &App) -> Result<(), OperationError> {
-        let selector =
-            Selector::Project { project: job.volume_project(), keys: job.volume_keys(0) };
-        match self.working_on(&selector).next() {
-            Some(other) => {
-                Err(OperationError::Busy { kind: other.kind(), id: other.id().to_owned() })
-            }
-            None => Ok(()),
-        }
     }
 
     /// Returns an operation, and marks it as changed.

@@ -16,19 +16,17 @@
 //! its service may have been renamed.
 
 mod id;
-mod lock;
 mod record;
 mod wait;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use mezzo_apps_model::backup::OperationKind;
-use mezzo_apps_model::{App, Direction, PathId, ProjectMount, VolumeKey};
+use mezzo_apps_model::{App, PathId, ProjectMount, VolumeKey};
 use mezzo_toolkit::AgentProfile;
 use mezzo_types::{AgentId, Resource};
 
 pub use id::{InvalidVolumeId, VolumeId};
-pub(crate) use lock::Lock;
 pub use record::{ProjectVolume, VolumeStanding};
 pub(crate) use record::{VolumeStage, disk_demand};
 pub(crate) use wait::VolumeWait;
@@ -47,8 +45,6 @@ pub(crate) struct ProjectVolumes {
     by_project: BTreeMap<PathId, BTreeMap<VolumeId, ProjectVolume>>,
     by_key: BTreeMap<VolumeKey, BTreeSet<VolumeId>>,
     by_agent: BTreeMap<AgentId, BTreeSet<VolumeId>>,
-    /// The locks of the running transfers, by job.
-    locks: BTreeMap<PathId, Lock>,
     /// The names whose volumes no task may get, because an operation needs them unused.
     standstills: BTreeMap<VolumeKey, OperationKind>,
     /// The store's keys of the unreadable records.
@@ -85,10 +81,7 @@ impl ProjectVolumes {
             }
 
             self.edit(&volume.id, store, |volume| volume.stage = VolumeStage::Used);
-            if matches!(
-                volume.standing,
-                VolumeStanding::Incoming(_) | VolumeStanding::Prepared | VolumeStanding::Replaced
-            ) {
+            if matches!(volume.standing, VolumeStanding::Prepared | VolumeStanding::Replaced) {
                 self.demote(&volume.key, &VolumeStanding::Rival, store);
                 self.set_standing(&volume.id, VolumeStanding::Rival, store);
             }
@@ -121,7 +114,7 @@ impl ProjectVolumes {
         self.named(key).find(|volume| volume.standing == VolumeStanding::Current)
     }
 
-    /// Returns the volume that a restore or a move is filling for a key.
+    /// Returns the volume that an operation is filling for a key.
     pub fn prepared(&self, key: &VolumeKey) -> Option<&ProjectVolume> {
         self.named(key).find(|volume| volume.standing == VolumeStanding::Prepared)
     }
@@ -163,12 +156,9 @@ impl ProjectVolumes {
             return Err(VolumeWait::Role(key));
         }
 
-        let standing = standing_for(app);
-        match self.named(&key).find(|volume| volume.standing == standing) {
+        match self.current(&key) {
             Some(volume) => Ok(volume),
-            None if mount.external && standing == VolumeStanding::Current => {
-                Err(VolumeWait::External { key })
-            }
+            None if mount.external => Err(VolumeWait::External { key }),
             None => Err(VolumeWait::Missing(key)),
         }
     }
@@ -176,14 +166,9 @@ impl ProjectVolumes {
     /// Returns the only agent on which the instance of `app` with this index can start; `None` if
     /// the app mounts no volume.
     pub fn home(&self, app: &App, index: u32) -> Result<Option<&AgentProfile>, VolumeWait> {
-        if let Some(lock) = self.locks(&app.volume_project()).find(|lock| lock.excludes(app, index))
-        {
-            return Err(VolumeWait::Locked(lock.clone()));
-        }
-
         let mut first: Option<&ProjectVolume> = None;
         for mount in app.mounts() {
-            if let Some(wait) = self.standstill(&app.volume_key(mount, index)) {
+            if let Some(wait) = self.standstill(&app.volume_key(mount, index), !mount.read_only) {
                 return Err(wait);
             }
 
@@ -211,23 +196,21 @@ impl ProjectVolumes {
         app.mounts().iter().filter_map(move |mount| self.resolve(app, mount, index).ok())
     }
 
-    /// Returns the lock of the job `id`, or the locks in the group `id`.
-    pub fn locks(&self, id: &PathId) -> impl Iterator<Item = &Lock> + use<'_> {
-        within(&self.locks, id)
-    }
-
-    /// Returns whether a transfer or an operation keeps an instance of `app` from starting.
+    /// Returns whether an operation keeps an instance of `app` from starting.
     pub fn locks_out(&self, app: &App) -> bool {
-        let mounts = |key: &VolumeKey| app.volume_keys(key.index.unwrap_or(0)).contains(key);
-        let mut locks = self.locks(&app.volume_project());
-
-        self.standstills.keys().any(mounts)
-            || locks.any(|lock| lock.excludes(app, lock.key.index.unwrap_or(0)))
+        self.standstills.keys().any(|key| {
+            app.mounts().iter().any(|mount| {
+                app.volume_key(mount, key.index.unwrap_or(0)) == *key
+                    && self.standstill(key, !mount.read_only).is_some()
+            })
+        })
     }
 
-    /// Returns the wait for the operation that needs the volume of a key unused.
-    pub fn standstill(&self, key: &VolumeKey) -> Option<VolumeWait> {
-        Some(VolumeWait::Standstill { kind: *self.standstills.get(key)?, key: key.clone() })
+    /// Returns the wait for the operation that has locked a key. An export admits readers.
+    pub fn standstill(&self, key: &VolumeKey, writes: bool) -> Option<VolumeWait> {
+        let kind = *self.standstills.get(key)?;
+        (writes || kind != OperationKind::Export)
+            .then(|| VolumeWait::Standstill { kind, key: key.clone() })
     }
 
     /// Keeps new tasks away from a name during an operation. `None` ends that.
@@ -237,19 +220,6 @@ impl ProjectVolumes {
             None => self.standstills.remove(key),
         };
         self.changed.insert(key.project.clone());
-    }
-
-    pub fn lock(&mut self, lock: &Lock) {
-        if self.locks.insert(lock.job.clone(), lock.clone()).is_none() {
-            self.changed.insert(lock.key.project.clone());
-        }
-    }
-
-    /// Ends and returns the lock of a job.
-    pub fn unlock(&mut self, job: &PathId) -> Option<Lock> {
-        let lock = self.locks.remove(job)?;
-        self.changed.insert(lock.key.project.clone());
-        Some(lock)
     }
 
     /// Adds a record, or replaces the record with the same id.
@@ -388,17 +358,6 @@ impl ProjectVolumes {
         }
     }
 
-    /// Makes the volume that `job` has filled current. Returns false if the job has no volume.
-    pub fn finish_import(&mut self, job: &PathId, store: &mut Store) -> bool {
-        let incoming = VolumeStanding::Incoming(job.clone());
-        let project = job.parent().unwrap_or_default();
-        let found = self.of_project(&project).find(|volume| volume.standing == incoming);
-        let Some(id) = found.map(|volume| volume.id.clone()) else { return false };
-
-        self.make_current(&id, VolumeStage::Used, store);
-        true
-    }
-
     /// Gives a volume its name. The volumes that had the name are kept.
     pub fn make_current(&mut self, id: &VolumeId, stage: VolumeStage, store: &mut Store) {
         let Some(key) = self.get(id).map(|volume| volume.key.clone()) else { return };
@@ -474,15 +433,6 @@ impl ProjectVolumes {
         remove_from(&mut self.by_agent, &volume.agent.id, id);
         self.changed.insert(id.project().clone());
         Some(volume)
-    }
-}
-
-/// Returns the standing of the volumes that the tasks of `app` get.
-pub(crate) fn standing_for(app: &App) -> VolumeStanding {
-    if matches!(app.transfer(), Some((Direction::Import, _))) {
-        VolumeStanding::Incoming(app.id.clone())
-    } else {
-        VolumeStanding::Current
     }
 }
 

@@ -63,7 +63,7 @@ use crate::workload::{CommitAnswer, DeploymentProgress, Workload};
 use crate::workloads::Workloads;
 use crate::{
     Catalog, Config, Effect, Event, ImageAgents, Input, InstanceId, Listing, RestoreError, calls,
-    retired_reservations, transfers, volume_deletions,
+    retired_reservations, volume_deletions,
 };
 
 /// The state of the leading scheduler.
@@ -365,7 +365,6 @@ impl Scheduler {
 
             cx.writers.set_awaited(&id, self.workloads.get(&id).and_then(Workload::awaited_writer));
             self.queue.set(&id, need, cx);
-            transfers::review(&id, &self.catalog, &mut self.workloads, cx);
             self.sets.update(&id, self.workloads.get(&id), is_held);
             self.operations.note_app(&id, self.catalog.app(&id).map(Arc::as_ref));
             self.stale_demands.insert(id.clone());

@@ -24,8 +24,7 @@ pub(crate) struct Seeds {
 
 impl Seeds {
     pub fn new(app: &App, catalog: &Catalog, volumes: &ProjectVolumes) -> Seeds {
-        let is_transfer = app.one_off().is_some_and(|job| job.transfer.is_some());
-        if !app.has_mounts() || is_transfer {
+        if !app.has_mounts() {
             return Seeds::default();
         }
         let project = app.volume_project();

@@ -34,7 +34,7 @@ use crate::rooms::{RoomId, Size};
 use crate::timers::Timer;
 use crate::workload::Workload;
 use crate::workloads::Workloads;
-use crate::{ProjectVolume, VolumeId, VolumeStanding, volume_deletions};
+use crate::{ProjectVolume, VolumeId, volume_deletions};
 
 #[derive(Default)]
 pub(crate) struct Sets {
@@ -184,12 +184,7 @@ impl Sets {
 
     /// Returns the apps that mount a volume, or would mount it at their next start.
     pub fn users(&self, volume: &ProjectVolume) -> Vec<PathId> {
-        let mut users = self.users_of_key(&volume.key);
-        users.retain(|user| match &volume.standing {
-            VolumeStanding::Incoming(job) => user == job,
-            _ => volume.claims_name(),
-        });
-        users
+        if volume.claims_name() { self.users_of_key(&volume.key) } else { Vec::new() }
     }
 
     /// Returns the sets of a project.

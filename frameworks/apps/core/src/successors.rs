@@ -61,7 +61,7 @@ pub(crate) fn wait_of_mounts(app: &App, index: u32, cx: &Context) -> Option<Volu
     Some(wait(doubted.first()?.key.clone(), doubted.iter().map(|volume| &volume.id)))
 }
 
-fn wait<'a>(key: VolumeKey, ids: impl IntoIterator<Item = &'a VolumeId>) -> VolumeWait {
+pub(crate) fn wait<'a>(key: VolumeKey, ids: impl IntoIterator<Item = &'a VolumeId>) -> VolumeWait {
     let ids = Vec::from_iter(ids.into_iter().map(VolumeId::short)).join(" ");
     VolumeWait::Successor { key, ids }
 }

@@ -68,6 +68,14 @@ impl Workloads {
         within(&self.by_app, id).map(Box::as_ref)
     }
 
+    /// Returns the instances in a group whose tasks mount volumes that are not replaced.
+    pub fn mounting(&self, group: &PathId) -> impl Iterator<Item = &Instance> + use<'_> {
+        let users = self.within(group).filter(|workload| workload.has_tasks_in_rooms());
+        users
+            .flat_map(Workload::instances)
+            .filter(|instance| instance.has_task_in_room() && instance.goal != Goal::Replaced)
+    }
+
     /// Fails if `mezzo.restart` would keep one of `instances` from starting again after a stop.
     pub fn check_restartable<'a>(
         &self,

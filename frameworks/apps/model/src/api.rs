@@ -30,9 +30,6 @@
 //! | `DELETE /volumes/ID` | List of the kept [`Volume`]s that are now deleted |
 //! | `DELETE /project-volumes/GROUP` with a list of ids | 204; deletes these volumes with their data |
 //! | `POST /project-volumes/GROUP` with a list of ids | 204; these replaced or contested volumes get their names back |
-//! | `POST /import/GROUP`, `POST /export/GROUP` with [`StartTransfer`] | The id of the [job](crate::Transfer), which needs `keep-alive` |
-//! | `GET /transfers/ID` | List of the apps whose tasks must end before the copying begins |
-//! | `POST /transfers/ID` | 204; confirms that the archive was complete, and removes the job |
 //! | `GET /backup-storage?role=ROLE` | [`RoleStorage`](crate::backup::RoleStorage), or `null` |
 //! | `PUT /backup-storage` with that storage | List with the [`Operation`](crate::backup::Operation) that tests the storage, and then sets it |
 //! | `DELETE /backup-storage?role=ROLE` | 204; the snapshots stay |
@@ -42,6 +39,7 @@
 //! | `POST /backups/GROUP` with [`StartBackup`](crate::backup::StartBackup) | List of the started operations. With `?dryRun=true`, list of their [`DataSet`](crate::backup::DataSet)s |
 //! | `POST /restore/GROUP` with [`StartRestore`](crate::backup::StartRestore) | The same |
 //! | `POST /move/GROUP` with [`StartMove`](crate::backup::StartMove) | The same |
+//! | `POST /transfer/GROUP` with [`StartTransfer`](crate::backup::StartTransfer) | The same |
 //! | `GET /operations/GROUP` | List of the running and recent operations |
 //! | `GET /operation/OPERATION_ID` | That operation |
 //! | `DELETE /operation/OPERATION_ID` | That operation, which is now cancelled |
@@ -593,19 +591,6 @@ impl VolumeState {
     pub fn is_current(self) -> bool {
         matches!(self, VolumeState::Used | VolumeState::Idle | VolumeState::Kept)
     }
-}
-
-/// A request to import or export a volume of a project.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub struct StartTransfer {
-    pub name: String,
-    /// Needed if several replicas have a volume of this name.
-    pub index: Option<u32>,
-    /// The role of a new volume that no definition mounts.
-    pub role: Option<String>,
-    /// True to stop the tasks that are in the way, instead of refusing.
-    pub stop: bool,
 }
 
 /// An app or job with its current state.

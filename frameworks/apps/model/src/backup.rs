@@ -1,4 +1,4 @@
-//! Messages of the API for backups, restores and moves.
+//! Messages of the API for backups, restores, moves, imports and exports.
 //!
 //! Each of them is an [`Operation`] on a [`DataSet`]. The id of an app selects the sets of its
 //! instances, and the id of a group selects all sets in the group.
@@ -140,7 +140,7 @@ pub struct FailedBackup {
     pub reason: String,
 }
 
-/// A backup, a restore, a move or an access to a storage, while it runs and for a while afterwards.
+/// Work on volumes or on a storage, while it runs and for a while afterwards.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
@@ -166,6 +166,9 @@ pub struct Operation {
     pub error: Option<String>,
     /// The snapshot that was made or restored.
     pub backup: Option<Backup>,
+    /// The apps that an import or an export has stopped.
+    #[serde(default)]
+    pub stopped: Vec<PathId>,
     /// Time for which the set's tasks were paused or stopped, without their start.
     pub downtime: Option<Seconds>,
 }
@@ -184,6 +187,14 @@ pub enum OperationKind {
     Backup,
     Restore,
     Move,
+    Import,
+    Export,
+}
+
+impl OperationKind {
+    pub fn is_transfer(self) -> bool {
+        matches!(self, OperationKind::Import | OperationKind::Export)
+    }
 }
 
 impl fmt::Display for OperationKind {
@@ -195,6 +206,8 @@ impl fmt::Display for OperationKind {
             OperationKind::Backup => "backup",
             OperationKind::Restore => "restore",
             OperationKind::Move => "move",
+            OperationKind::Import => "import",
+            OperationKind::Export => "export",
         })
     }
 }
@@ -220,7 +233,7 @@ pub enum OperationPhase {
     Snapshotting,
     Committing,
     Restoring,
-    /// The client copies the data, because the role has no storage.
+    /// The client copies the data of an import, an export, or a move without a storage.
     Copying,
     /// The apps start again: on the new volumes, or on the old volumes after a failure.
     Starting,
@@ -264,18 +277,61 @@ pub struct StepTask {
     pub agent_id: String,
 }
 
-/// Two running tasks between which the client pipes tar. The client reports at intervals that it
-/// still copies, runs `sync` in the target, and then confirms the copy.
+/// The running tasks in which the client runs tar. The client reports at intervals that it still
+/// copies, runs `sync` in the target, and then confirms the copy.
 ///
-/// The set is stopped only after the first such report, which must come in
+/// A move stops its set only after the first such report, which must come in
 /// [`OperationPhase::Stopping`].
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(ts_rs::TS))]
+#[serde(rename_all = "camelCase")]
 pub struct ClientCopy {
-    pub source: StepTask,
-    pub target: StepTask,
+    /// Null for an import.
+    pub source: Option<StepTask>,
+    /// Null for an export.
+    pub target: Option<StepTask>,
     /// The path of each volume, which is the same in both tasks.
     pub paths: Vec<String>,
+    /// The hard limit of the volume that an import fills.
+    pub fixed_mb: Option<u64>,
+}
+
+/// A request to import or export a volume of a project.
+///
+/// tar is the GNU tar of the agent's machine, so a transfer needs no registry. It runs without
+/// privileges and without a network. Numeric owners, modes, modification times, links and named
+/// pipes survive. An export has times in whole seconds, and no sockets, extended attributes or
+/// holes. A device or a path with `..` fails an import. Without an entry `./`, the volume belongs
+/// to root.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct StartTransfer {
+    pub direction: Direction,
+    pub name: String,
+    /// Needed if several replicas have a volume of this name.
+    pub index: Option<u32>,
+    /// The role of a new volume that no definition mounts.
+    pub role: Option<String>,
+    /// True to stop the tasks that are in the way, instead of refusing.
+    pub stop: bool,
+}
+
+/// The way that an archive takes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Direction {
+    Import,
+    #[default]
+    Export,
+}
+
+impl From<Direction> for OperationKind {
+    fn from(direction: Direction) -> OperationKind {
+        match direction {
+            Direction::Import => OperationKind::Import,
+            Direction::Export => OperationKind::Export,
+        }
+    }
 }
 
 /// A request to back sets up now.

@@ -63,7 +63,6 @@ mod spare;
 mod strategy;
 mod task;
 mod time;
-mod transfer;
 #[cfg(test)]
 mod typescript;
 mod validation;
@@ -132,6 +131,5 @@ pub use strategy::{
 };
 pub use task::{INDEX_LABEL, Launch, RUN_LABEL};
 pub use time::{Seconds, Timestamp, TimestampError};
-pub use transfer::{Direction, Transfer};
 pub use validation::{FILES_BYTES_MAX, FILES_MAX};
 pub use vip::{Vip, VipError, VipHost, VipLabel};

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::api::RunCommand;
 use crate::{
-    App, Container, ContainerVolume, EnvValue, Extensions, Invalid, Job, Labels, PathId, Transfer,
+    App, Container, ContainerVolume, EnvValue, Extensions, Invalid, Job, Labels, PathId,
     UnreachableStrategy, VolumeMode, task,
 };
 
@@ -20,9 +20,6 @@ pub struct OneOff {
     pub detach: bool,
     /// True to keep standard input open until a client closes it.
     pub stdin: bool,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[cfg_attr(test, ts(optional))]
-    pub transfer: Option<Transfer>,
 }
 
 impl App {
@@ -47,7 +44,7 @@ impl App {
             return Err(Invalid::at("/command", "must not be empty"));
         }
 
-        let job = Job { one_off: Some(OneOff { detach, stdin, transfer: None }), ..Job::default() };
+        let job = Job { one_off: Some(OneOff { detach, stdin }), ..Job::default() };
         let settings = App {
             instances: 0,
             unreachable_strategy: UnreachableStrategy::Disabled,

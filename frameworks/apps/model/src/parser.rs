@@ -216,11 +216,6 @@ impl<'a> Parser<'a> {
 
         omissions.record(&mut app, old);
 
-        // Such a job stops other apps, which needs further permissions.
-        if app.transfer().is_some() {
-            let rule = "must not be set; use `mezzo app volumes import` or `export`";
-            findings.check(Err(Invalid::at("/mezzo/job/oneOff/transfer", rule)));
-        }
         // An app that is older than a rule can still be scaled down.
         if !old.is_some_and(|old| app.only_scales_down(old)) {
             findings.check(check_nothing_hidden(&body));

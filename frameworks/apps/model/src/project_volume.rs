@@ -199,7 +199,7 @@ impl App {
         VolumeKey {
             project: self.volume_project(),
             name: mount.name.clone(),
-            index: mount.per_replica.then(|| self.transferred_index().unwrap_or(index)),
+            index: mount.per_replica.then_some(index),
         }
     }
 

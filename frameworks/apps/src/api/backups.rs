@@ -1,4 +1,4 @@
-//! Backup storages, and the operations that back up, restore and move volumes.
+//! Backup storages, and the operations that back up, restore, move, import and export volumes.
 //!
 //! The role is the boundary: each task of a role can get the secrets of the role's storage, and
 //! thus read and change all its snapshots. Every operation therefore needs the permission to run
@@ -8,7 +8,7 @@
 //!   `register_frameworks`, `reserve_resources` and `create_volumes`.
 //! - Listing snapshots also needs `access_sandboxes`, and deleting them `manage_apps` for their
 //!   owner.
-//! - A move without a storage also needs the permissions of `mezzo exec`.
+//! - An import, an export and a move without a storage also need the permissions of `mezzo exec`.
 //! - The storage needs `manage_secrets`, and the ages of backups need `view_apps`.
 
 use axum::response::IntoResponse;
@@ -16,7 +16,7 @@ use http::StatusCode;
 use mezzo_apps_core::{Command, Error, OperationError, OperationRequest};
 use mezzo_apps_model::backup::{
     BackupOverview, DataSet, ForgetBackups, InspectBackups, Operation, RoleStorage, SetBackups,
-    SetReport, StartBackup, StartMove, StartRestore, StorageLocation,
+    SetReport, StartBackup, StartMove, StartRestore, StartTransfer, StorageLocation,
 };
 use mezzo_apps_model::{Invalid, PathId};
 use mezzo_authorization::Action;
@@ -128,6 +128,19 @@ pub(super) fn move_sets(state: &mut State, call: &mut Call) -> Reply {
     let id = managed_name(state, call)?;
     let request: Option<StartMove> = serde_json::from_value(call.take_optional_body()?)?;
     start(state, call, OperationRequest::Move(id, request.unwrap_or_default()))
+}
+
+pub(super) fn transfer(state: &mut State, call: &mut Call) -> Reply {
+    let project = call.id()?;
+    call.caller.check_manage_group(&project)?;
+    let mut request: StartTransfer = serde_json::from_value(call.take_body()?)?;
+
+    // A new volume gets the role that a new app of the project would get.
+    let member = project.join("app").map_err(|error| Invalid::at("/id", error))?;
+    let role = request.role.as_deref();
+    request.role = Some(changes::parse(state, call, |parser| parser.role(&member, role, None))?);
+
+    start(state, call, OperationRequest::Transfer(project, request))
 }
 
 /// The path of every operation: plan, authorize each set, start.

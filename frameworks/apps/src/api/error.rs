@@ -213,7 +213,6 @@ fn core_status(error: &Error) -> StatusCode {
         | Error::NotAdoptable(..)
         | Error::NotReplaceable { .. }
         | Error::Volume(_)
-        | Error::Transfer(_)
         | Error::Operation(_)
         | Error::NotRebalanceable(..)
         | Error::NothingToPromote(_)

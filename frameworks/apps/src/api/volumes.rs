@@ -1,9 +1,8 @@
 //! The volumes of projects and instances.
 //!
 //! The list needs `view_apps` for the project or for a user of the volume. Changes need
-//! `manage_apps` for the project and those users, and `create_volumes` for the role. Transfers also
-//! need the permissions of `mezzo run` and `mezzo exec`. No request to `/v2` deletes a project's
-//! volume.
+//! `manage_apps` for the project and those users, and `create_volumes` for the role. No request
+//! to `/v2` deletes a project's volume.
 //!
 //! A new mount needs `manage_apps` for the project, unless it is anonymous, and
 //! `reserve_resources`, `create_volumes` and `resize_volumes` for the role.
@@ -13,13 +12,12 @@ use std::sync::Arc;
 
 use axum::response::IntoResponse;
 use http::StatusCode;
-use mezzo_apps_core::{Change, Command, Listing, ProjectVolume, VolumeError, VolumeId};
-use mezzo_apps_model::api::{StartTransfer, VolumeState};
-use mezzo_apps_model::{Direction, Invalid, PathId, ProjectMount};
+use mezzo_apps_core::{Command, Listing, ProjectVolume, VolumeError, VolumeId};
+use mezzo_apps_model::PathId;
+use mezzo_apps_model::api::VolumeState;
 use mezzo_authorization::Action;
 use mezzo_telemetry::chain;
 
-use super::changes::{self, Force};
 use super::{ApiError, Call, Permissions, Reply, response};
 use crate::leader::State;
 
@@ -115,52 +113,6 @@ fn requested_volumes<'a>(
         Some(id) => Err(ApiError::Core(VolumeError::Unknown(id).into())),
         None => Ok(volumes),
     }
-}
-
-pub(super) fn import(state: &mut State, call: &mut Call) -> Reply {
-    start_transfer(state, call, Direction::Import)
-}
-
-pub(super) fn export(state: &mut State, call: &mut Call) -> Reply {
-    start_transfer(state, call, Direction::Export)
-}
-
-fn start_transfer(state: &mut State, call: &mut Call, direction: Direction) -> Reply {
-    let project = managed_group(call)?;
-    let mut request: StartTransfer = serde_json::from_value(call.take_body()?)?;
-    check_users(state, call, &project, &request.name)?;
-
-    // A new volume gets the role that a new app of the project would get.
-    let member = project.join("app").map_err(|error| Invalid::at("/id", error))?;
-    let role = request.role.as_deref();
-    request.role = Some(changes::parse(state, call, |parser| parser.role(&member, role, None))?);
-
-    // An export stops only the writers.
-    let is_in_the_way = |mount: &ProjectMount| {
-        mount.name == request.name && (direction == Direction::Import || !mount.read_only)
-    };
-    let stopped = state.core.catalog().apps(&project).filter(|app| {
-        request.stop && app.volume_project() == project && app.mounts().iter().any(is_in_the_way)
-    });
-    super::unkept_volumes::check_stops(state, call, stopped.map(|app| &app.id))?;
-
-    // The job needs the permission to run tasks in the volume's role.
-    let plan = changes::plan(state, call, Change::Transfer(project, direction, request))?;
-    let plan = changes::start(state, call, plan, Force::requested(false))?;
-    Ok(response::json(&plan.apps.keys().next()))
-}
-
-pub(super) fn awaited_apps(state: &State, call: &Call) -> Reply {
-    let job = call.id()?;
-    call.caller.check_manage(&job)?;
-    Ok(response::json(&state.core.awaited_by_transfer(&job)?))
-}
-
-pub(super) fn finish_transfer(state: &mut State, call: &mut Call) -> Reply {
-    let job = call.managed_app(state)?;
-    changes::check_run(state, call, &job)?;
-    call.execute(state, Command::FinishTransfer(job.id.clone()))?;
-    Ok(StatusCode::NO_CONTENT.into_response())
 }
 
 fn managed_group(call: &Call) -> Result<PathId, ApiError> {

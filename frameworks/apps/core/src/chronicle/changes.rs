@@ -119,10 +119,6 @@ fn name_within<'a>(app: &'a PathId, project: &PathId) -> &'a str {
 }
 
 fn describe(transition: &Transition, plan: &Plan) -> Option<(Kind, String)> {
-    if let Some((direction, key)) = transition.new.as_deref().and_then(App::transfer) {
-        return Some((Kind::Change, format!("{direction} of the volume {key} started")));
-    }
-
     let is_restart = plan.release.as_ref().is_some_and(|request| request.is_restart);
     let (kind, phrase) = match (transition.old.as_deref(), transition.new.as_deref()) {
         (None, None) => return None,

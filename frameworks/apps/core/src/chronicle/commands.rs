@@ -8,7 +8,7 @@ use mezzo_journal::{Kind, Note, Subject, SubjectKind};
 use super::subject_of;
 use crate::context::Context;
 use crate::deployments::Deployments;
-use crate::project_volumes::{Lock, ProjectVolumes};
+use crate::project_volumes::ProjectVolumes;
 use crate::workload::counted;
 use crate::{Catalog, Command, InstanceId, ProjectVolume, VolumeId};
 
@@ -42,9 +42,6 @@ impl Description {
             Command::KeepPersistentVolumes(ids, _) => {
                 let texts = ids.iter().map(|id| (id.app.clone(), "volumes chosen".to_owned()));
                 Description::Apps(texts.collect())
-            }
-            Command::FinishTransfer(job) => {
-                Description::of_transfer(volumes.locks(job), "completed")
             }
             Command::Adopt(id) => one(id, "adopted"),
             Command::Discard(id) => one(id, "held tasks killed"),
@@ -80,14 +77,6 @@ impl Description {
             Some((subject, format!("volume {key} ({} on {}) {verb}", id.short(), agent.name())))
         });
         Description::Projects(notes.collect())
-    }
-
-    /// Describes the end of the transfer that holds a lock.
-    pub fn of_transfer<'a>(locks: impl IntoIterator<Item = &'a Lock>, verb: &str) -> Description {
-        let texts = locks.into_iter().map(|Lock { job, direction, key }| {
-            (job.clone(), format!("{direction} of the volume {key} {verb}"))
-        });
-        Description::Apps(texts.collect())
     }
 
     fn of_kill(instances: &[InstanceId], wipe: bool) -> Description {

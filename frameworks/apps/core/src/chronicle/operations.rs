@@ -1,4 +1,4 @@
-//! Backups, restores and moves.
+//! Backups, restores, moves, imports and exports.
 //!
 //! These entries are facts. The checks of `mezzo status` turn failing and overdue backups into
 //! problems.

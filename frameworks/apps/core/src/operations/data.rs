@@ -69,6 +69,8 @@ pub(super) struct Data {
     pub volumes: Vec<CurrentVolume>,
     /// Further volumes that must be on the same agent, because an instance mounts both.
     pub neighbours: Vec<CurrentVolume>,
+    /// The agent on which another operation fills such a further volume.
+    pub future_home: Option<AgentProfile>,
     /// The definition and the index of each instance that uses the volumes, without one-off jobs.
     pub members: Vec<(Arc<App>, u32)>,
 }
@@ -83,6 +85,11 @@ impl Data {
                 data.volumes.extend(keys.iter().filter_map(current));
                 for set in view.sets.touching(project, keys) {
                     data.neighbours.extend(set.volumes.difference(keys).filter_map(current));
+                    let mut prepared = set
+                        .volumes
+                        .difference(keys)
+                        .filter_map(|key| view.cx.volumes.prepared(key));
+                    data.future_home = prepared.next().map(|volume| volume.agent.clone());
                     data.members.extend(
                         set.instances().filter(|(app, _)| app.one_off().is_none()).cloned(),
                     );
@@ -223,11 +230,14 @@ pub(super) fn check_availability(selector: &Selector, view: View) -> Result<(), 
 }
 
 fn volume_wait(selector: &Selector, view: View) -> Option<VolumeWait> {
-    let Selector::Project { project, keys } = selector else { return doubt(selector, view) };
+    let Selector::Project { keys, .. } = selector else { return doubt(selector, view) };
     let volumes = &view.cx.volumes;
 
-    if let Some(lock) = volumes.locks(project).find(|lock| keys.contains(&lock.key)) {
-        return Some(VolumeWait::Locked(lock.clone()));
+    let transfers = keys.iter().filter_map(|key| volumes.standstill(key, true));
+    for wait in transfers {
+        if matches!(wait, VolumeWait::Standstill { kind, .. } if kind.is_transfer()) {
+            return Some(wait);
+        }
     }
 
     let mut current = keys.iter().filter_map(|key| volumes.current(key));

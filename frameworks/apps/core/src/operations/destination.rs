@@ -1,4 +1,4 @@
-//! The new volumes of a restore or a move, and the choice of their agent.
+//! The new volumes of a restore, a move or an import, and the choice of their agent.
 
 mod instance_volumes;
 mod project_copies;
@@ -204,14 +204,25 @@ impl Destination {
 
         let mut candidates = Vec::from_iter(offers);
         candidates.retain(|offer| !offer.is_full() && self.choice.allows(offer.agent()));
+        // Another operation may have begun to fill the set since this operation has started.
+        if let Choice::Any = self.choice
+            && let Some(site) =
+                data.neighbours.first().map(|own| &own.agent).or(data.future_home.as_ref())
+        {
+            candidates.retain(|offer| offer.agent().id == site.id);
+        }
+
         candidates.sort_by_cached_key(|offer| {
             let agent = offer.agent();
+            let joins_project = data.home().is_none()
+                && view.cx.volumes.has_project_on(selector.owner(), &agent.id);
             let crowding = first.map(|placement| placement.crowding(agent));
             let (_, mem_mb) = offer.room();
             (
                 !is_home(agent, data),
                 view.cx.is_short_of_memory(&agent.id),
                 crowding,
+                !joins_project,
                 Reverse(mem_mb),
             )
         });

@@ -10,9 +10,9 @@ use mezzo_types::RoleError;
 
 use super::data::VOLUMES_MAX;
 use super::plan::SNAPSHOTS_MAX;
+use super::transfer::TransferError;
 
-/// The reason why a backup, a restore, a move or an access to a storage cannot begin or continue.
-/// No current volume has changed.
+/// The reason why an operation cannot begin or continue. No current volume has changed.
 #[derive(Debug, thiserror::Error)]
 pub enum OperationError {
     #[error(
@@ -119,6 +119,9 @@ pub enum OperationError {
     TooSmall { key: VolumeKey, size_mb: u64, needed_mb: u64 },
     #[error("{0} has too many volumes; delete unused volumes with `mezzo app volumes rm`")]
     ProjectFull(PathId),
+
+    #[error(transparent)]
+    Transfer(#[from] TransferError),
 
     #[error(transparent)]
     Step(StepError),

@@ -143,9 +143,7 @@ impl RunningOperation {
 
     /// Continues an operation of a former leader.
     pub fn resume(&mut self, cx: &mut Context) {
-        if let Work::Set(work) = &mut self.work {
-            work.resume(cx);
-        }
+        self.work.resume(cx);
         self.is_settled = !self.is_active();
         self.stored = encode(&*self);
         self.charge(&mut cx.store);
@@ -175,11 +173,11 @@ impl RunningOperation {
 
         // The master refuses to destroy a mounted volume, and then drops the rest of that ACCEPT.
         self.expire_leftovers(parts.cx);
-        if let Work::Set(work) = &mut self.work
-            && self.error.is_some()
+        if self.error.is_some()
             && self.leftovers.is_empty()
+            && let Some(destination) = self.work.take_destination()
         {
-            work.discard_destination(parts.cx);
+            destination.discard(parts.cx);
         }
 
         self.ask_for_offers(parts);
@@ -189,9 +187,7 @@ impl RunningOperation {
 
     fn begin(&mut self, storages: &Storages, parts: &mut Parts) -> Result<(), Error> {
         self.started_at = parts.cx.time();
-        if let Work::Set(work) = &mut self.work {
-            work.begin(&mut self.set, storages, parts)?;
-        }
+        self.work.begin(&mut self.set, storages, parts)?;
         self.enter_next_phase(parts.cx);
         Ok(())
     }
@@ -199,16 +195,18 @@ impl RunningOperation {
     /// Passes all phases whose work is done, and times the wait that follows.
     fn advance(&mut self, storages: &mut Storages, parts: &mut Parts) -> Result<(), Error> {
         while !self.phase.has_ended() {
-            let own_wait = match &mut self.work {
-                Work::Set(work) => work.review(self.phase, parts)?,
-                Work::Access(_) => None,
-            };
+            let own_wait = self.review_work(parts)?;
             if let Some(wait) = own_wait.or_else(|| self.wait_for_steps(parts.cx)) {
                 return self.time_wait(wait, parts.cx);
             }
             self.complete_phase(StepResult::default(), storages, parts)?;
         }
         Ok(())
+    }
+
+    fn review_work(&mut self, parts: &mut Parts) -> Result<Option<OperationWait>, Error> {
+        let has_tasks = self.steps.iter().all(StepRun::is_running);
+        self.work.review(self.phase, has_tasks, parts)
     }
 
     fn wait_for_steps(&self, cx: &Context) -> Option<OperationWait> {
@@ -251,12 +249,7 @@ impl RunningOperation {
         storages: &mut Storages,
         parts: &mut Parts,
     ) -> Result<(), Error> {
-        match &mut self.work {
-            Work::Set(work) => {
-                work.complete(&self.id, &self.set, self.phase, result, storages, parts)?
-            }
-            Work::Access(access) => access.complete(&self.set.owner, storages, parts),
-        }
+        self.work.complete(&self.id, &self.set, self.phase, result, storages, parts)?;
         self.enter_next_phase(parts.cx);
         Ok(())
     }
@@ -268,9 +261,7 @@ impl RunningOperation {
         storages: &mut Storages,
         parts: &mut Parts,
     ) -> Result<(), Error> {
-        if let Work::Set(work) = &mut self.work {
-            work.review(self.phase, parts)?;
-        }
+        self.review_work(parts)?;
         self.complete_phase(result, storages, parts)
     }
 
@@ -317,8 +308,8 @@ impl RunningOperation {
         let mut awaits_start = false;
         if self.phase == OperationPhase::Starting {
             reason = format!("the {} is complete, and stays in effect; {reason}", self.kind());
-        } else if let Work::Set(work) = &mut self.work {
-            awaits_start = work.abort(self.phase, error, parts);
+        } else {
+            awaits_start = self.work.abort(self.phase, error, parts);
         }
 
         self.error.get_or_insert(reason);
@@ -331,8 +322,7 @@ impl RunningOperation {
     /// Fails at once if the remaining phases need an agent that has left the cluster.
     pub fn agent_lost(&mut self, id: &AgentId, parts: &mut Parts) {
         if !self.phase.has_ended()
-            && let Work::Set(work) = &self.work
-            && let Some(agent) = work.needed_agent(self.phase, id)
+            && let Some(agent) = self.work.needed_agent(self.phase, id)
         {
             let error = OperationError::Unreachable(agent.name().to_owned());
             self.fail(&error.into(), parts);
@@ -341,9 +331,7 @@ impl RunningOperation {
 
     /// Ends an operation that a backup of the masters has brought back.
     pub fn distrust(&mut self, parts: &mut Parts) {
-        if let Work::Set(work) = &mut self.work {
-            work.distrust(parts);
-        }
+        self.work.distrust(parts);
         self.error = Some(OperationError::MastersRestored.to_string());
         self.enter(OperationPhase::Failed, parts.cx);
     }
@@ -367,11 +355,10 @@ impl RunningOperation {
 
     fn ask_for_offers(&mut self, parts: &mut Parts) {
         let role = &self.set.role;
-        let mut demands = Vec::from_iter(self.steps.iter().filter_map(|step| step.demand(role)));
-        let further = match &self.work {
-            Work::Set(work) => work.demands(self.phase, parts.view()),
-            Work::Access(_) => None,
-        };
+        let is_idle = self.work.has_client();
+        let mut demands =
+            Vec::from_iter(self.steps.iter().filter_map(|step| step.demand(role, is_idle)));
+        let further = self.work.demands(self.phase, parts.view());
         // Only offers show which agents suit a set, or are new enough for a step.
         let needs_all_offers =
             further.is_some() || demands.iter().any(|own| own.agent_id.is_none());
@@ -398,9 +385,7 @@ impl RunningOperation {
         if !self.awaits_offers || parts.cx.config.no_launches {
             return false;
         }
-        if let Work::Set(work) = &mut self.work {
-            work.use_offers(self.phase, offers, parts);
-        }
+        self.work.use_offers(self.phase, offers, parts);
 
         for site in 0..self.steps.len() {
             for offer in &mut *offers {
@@ -480,7 +465,7 @@ impl RunningOperation {
         Ok(())
     }
 
-    /// Fails unless both tasks of the copy run.
+    /// Fails unless the tasks of the copy run.
     fn check_copying(&self) -> Result<(), OperationError> {
         let copy = self.client_copy();
         copy.map(drop).ok_or_else(|| OperationError::NotCopying(self.id.to_string()))
@@ -500,16 +485,8 @@ impl RunningOperation {
     }
 
     fn client_copy(&self) -> Option<ClientCopy> {
-        match (&self.work, &self.steps[..], &self.wait) {
-            (Work::Set(work), [source, target], Some((OperationWait::Client, _))) => {
-                Some(ClientCopy {
-                    source: source.task()?,
-                    target: target.task()?,
-                    paths: work.paths(),
-                })
-            }
-            _ => None,
-        }
+        let Some((OperationWait::Client, _)) = self.wait else { return None };
+        self.work.client_copy(self.steps.iter().map(StepRun::task).collect::<Option<_>>()?)
     }
 
     pub fn kind(&self) -> OperationKind {
@@ -532,12 +509,11 @@ impl RunningOperation {
             copy: self.client_copy(),
             error: self.error.clone(),
             backup: None,
+            stopped: Vec::new(),
             downtime: None,
         };
 
-        if let Work::Set(work) = &self.work {
-            work.describe(&mut operation);
-        }
+        self.work.describe(&mut operation);
         operation
     }
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use mezzo_apps_model::backup::{
     DataSet, ForgetBackups, InspectBackups, OperationKind, OperationPhase, RoleStorage,
-    StartBackup, StartMove, StartRestore,
+    StartBackup, StartMove, StartRestore, StartTransfer,
 };
 use mezzo_apps_model::{BackupPolicy, PathId, VolumeKey};
 use mezzo_backups::{Action, Keep, Kind, Repository};
@@ -15,6 +15,7 @@ use super::destination::is_named;
 use super::restoration::Restoration;
 use super::selector::Selector;
 use super::set_work::{BackupSettings, Purpose, SetWork, choice_for_move};
+use super::transfer::plan_transfer;
 use super::work::{Access, Work};
 use super::{OperationError, Operations, View};
 use crate::{Error, VolumeStanding, tenant};
@@ -40,6 +41,8 @@ pub enum OperationRequest {
     Restore(PathId, StartRestore),
     /// Moves the sets of an app, or all sets in a group.
     Move(PathId, StartMove),
+    /// Imports or exports a volume of a project.
+    Transfer(PathId, StartTransfer),
 }
 
 /// The operations of a valid request.
@@ -53,6 +56,8 @@ pub(super) struct PlannedOperation {
     pub work: Work,
     /// The id of the existing operation that already does this work.
     pub joins: Option<String>,
+    /// The apps whose tasks the work ends.
+    pub stopped: Vec<PathId>,
 }
 
 impl OperationPlan {
@@ -63,10 +68,7 @@ impl OperationPlan {
 
     /// Returns the apps whose tasks the new operations end.
     pub fn stopped_apps(&self) -> impl Iterator<Item = &PathId> {
-        let stopping = self.orders.iter().filter(|PlannedOperation { work, joins, .. }| {
-            joins.is_none() && (work.interrupts_apps() || work.kind() == OperationKind::Restore)
-        });
-        stopping.flat_map(|order| &order.set.apps)
+        self.orders.iter().flat_map(|order| &order.stopped)
     }
 }
 
@@ -84,6 +86,9 @@ impl Planner<'_> {
             OperationRequest::BackUp(id, request) => self.back_up(&id, &request)?,
             OperationRequest::Restore(id, request) => self.restore(&id, &request)?,
             OperationRequest::Move(id, request) => self.move_sets(&id, &request)?,
+            OperationRequest::Transfer(id, request) => {
+                vec![plan_transfer(id, request, self.operations, self.view)?]
+            }
         };
 
         let cx = self.view.cx;
@@ -138,7 +143,7 @@ impl Planner<'_> {
         }
 
         let set = DataSet { owner, of_project: true, role, ..DataSet::default() };
-        Ok(PlannedOperation { set, work: Work::Access(access), joins: None })
+        Ok(PlannedOperation { set, work: Work::Access(access), joins: None, stopped: Vec::new() })
     }
 
     fn back_up(&self, id: &PathId, request: &StartBackup) -> Result<Vec<PlannedOperation>, Error> {
@@ -344,11 +349,10 @@ impl Planner<'_> {
         }
 
         let storage = self.operations.storages.get(&set.role).cloned();
-        Ok(PlannedOperation {
-            set,
-            work: Work::Set(SetWork::new(purpose, selector, storage)),
-            joins,
-        })
+        let work = Work::Set(SetWork::new(purpose, selector, storage));
+        let stops_apps = work.interrupts_apps() || work.kind() == OperationKind::Restore;
+        let stopped = if stops_apps && joins.is_none() { set.apps.clone() } else { Vec::new() };
+        Ok(PlannedOperation { set, work, joins, stopped })
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use mezzo_apps_model::backup::OperationKind;
 use mezzo_apps_model::{PathId, VolumeKey};
 use mezzo_toolkit::Placement;
 use serde::{Deserialize, Serialize};
@@ -11,7 +12,7 @@ use crate::instance::VolumeCreation;
 use crate::sets::Placements;
 use crate::sets::requests::check_holds;
 use crate::workload::Workload;
-use crate::{Error, Goal, Instance, transfers};
+use crate::{Error, Goal, Instance};
 
 /// Names volumes, whichever volumes have these names at a time.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
@@ -125,13 +126,27 @@ impl Selector {
     /// Returns the instances whose tasks have the volumes.
     pub fn tasks<'a>(&self, view: View<'a>) -> Vec<&'a Instance> {
         match self {
-            Selector::Project { project, keys } => transfers::mounting(project, view.workloads)
+            Selector::Project { project, keys } => view
+                .workloads
+                .mounting(project)
                 .filter(|user| !user.app.volume_keys(user.index).is_disjoint(keys))
                 .collect(),
             Selector::Instance { .. } => {
                 self.instance(view).into_iter().filter(|own| !own.is_idle()).collect()
             }
         }
+    }
+
+    /// Returns the [tasks](Self::tasks) that an operation must stop. An export spares the readers.
+    pub fn obstacles<'a>(&self, kind: OperationKind, view: View<'a>) -> Vec<&'a Instance> {
+        let mut tasks = self.tasks(view);
+        if let (OperationKind::Export, Selector::Project { keys, .. }) = (kind, self) {
+            tasks.retain(|Instance { app, index, .. }| {
+                let mut writable = app.mounts().iter().filter(|mount| !mount.read_only);
+                writable.any(|mount| keys.contains(&app.volume_key(mount, *index)))
+            });
+        }
+        tasks
     }
 
     /// Fails if a task that the records lack may have the volumes.

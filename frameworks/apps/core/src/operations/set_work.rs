@@ -14,7 +14,8 @@
 use std::sync::Arc;
 
 use mezzo_apps_model::backup::{
-    Backup, DataSet, FailedBackup, Operation, OperationKind, OperationPhase, RoleStorage,
+    Backup, ClientCopy, DataSet, FailedBackup, Operation, OperationKind, OperationPhase,
+    RoleStorage, StepTask,
 };
 use mezzo_apps_model::{BackupMode, Seconds, Timestamp};
 use mezzo_backups::{
@@ -490,7 +491,7 @@ impl SetWork {
             self.standstill.begin(awaited, parts.cx.time());
         }
 
-        Ok(Standstill::stop_tasks(&self.selector, parts))
+        Ok(Standstill::stop_tasks(&self.selector, self.kind(), parts))
     }
 
     /// Returns the demands for the new volumes; `None` if the phase needs no offers for them.
@@ -634,16 +635,13 @@ impl SetWork {
         Ok(())
     }
 
-    /// Deletes the new volumes of a work that has failed before the switch.
-    pub fn discard_destination(&mut self, cx: &mut Context) {
-        if let Some(destination) = self.destination.take() {
-            destination.discard(cx);
-        }
+    pub fn take_destination(&mut self) -> Option<Destination> {
+        self.destination.take()
     }
 
     /// Gives the work up before the switch. Returns true if stopped apps must start again.
     pub fn abort(&mut self, phase: OperationPhase, error: &Error, parts: &mut Parts) -> bool {
-        self.downtime = self.standstill.end(&self.selector, parts).or(self.downtime);
+        self.unlock(parts);
 
         // A user who cancels a further backup has lost no backup.
         let is_cancelled = matches!(error, Error::Operation(OperationError::Cancelled));
@@ -680,13 +678,9 @@ impl SetWork {
         self.standstill.wait_for_start(view).is_some()
     }
 
-    /// Gives up work that a backup of the masters has brought back. That work may have continued
-    /// since, so no volume is deleted.
-    pub fn distrust(&mut self, parts: &mut Parts) {
-        if let Some(destination) = self.destination.take() {
-            destination.keep(parts.cx);
-        }
-        self.standstill.end(&self.selector, parts);
+    /// Lets the apps start again.
+    pub fn unlock(&mut self, parts: &mut Parts) {
+        self.downtime = self.standstill.end(&self.selector, parts).or(self.downtime);
     }
 
     /// Adds the figures of this work to the description of its operation.
@@ -698,9 +692,11 @@ impl SetWork {
         operation.downtime = self.downtime;
     }
 
-    /// Returns the path of each volume in the tasks.
-    pub fn paths(&self) -> Vec<String> {
-        self.volumes.iter().map(Volume::path).collect()
+    /// Describes the work of the client, given the tasks on the [sites](Self::sites) of the copy.
+    pub fn client_copy(&self, tasks: Vec<StepTask>) -> Option<ClientCopy> {
+        let [source, target] = <[StepTask; 2]>::try_from(tasks).ok()?.map(Some);
+        let paths = self.volumes.iter().map(Volume::path).collect();
+        Some(ClientCopy { source, target, paths, fixed_mb: None })
     }
 }
 

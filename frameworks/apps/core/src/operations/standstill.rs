@@ -60,9 +60,13 @@ impl Standstill {
         self.awaited = awaited;
     }
 
-    /// Stops the tasks that have the volumes. Returns `None` once all of them have ended.
-    pub fn stop_tasks(selector: &Selector, parts: &mut Parts) -> Option<OperationWait> {
-        let tasks = selector.tasks(parts.view());
+    /// Stops the tasks that are in the way. Returns `None` once all of them have ended.
+    pub fn stop_tasks(
+        selector: &Selector,
+        kind: OperationKind,
+        parts: &mut Parts,
+    ) -> Option<OperationWait> {
+        let tasks = selector.obstacles(kind, parts.view());
         let slowest = tasks.iter().max_by_key(|user| time_to_stop(user))?;
         let wait =
             OperationWait::Stop { app: slowest.id.app.clone(), grace: time_to_stop(slowest) };

@@ -79,6 +79,10 @@ impl StepRun {
         self.task.is_some()
     }
 
+    pub fn is_running(&self) -> bool {
+        self.task.as_ref().is_some_and(|task| task.state == StepState::Running)
+    }
+
     pub fn is_about(&self, status: &TaskStatus) -> bool {
         self.task.as_ref().is_some_and(|task| task.id == status.task_id.value)
     }
@@ -89,12 +93,12 @@ impl StepRun {
     }
 
     /// Returns the demand for the next task, if the step needs a task.
-    pub fn demand(&self, role: &str) -> Option<scheduler::Demand> {
+    pub fn demand(&self, role: &str, is_idle: bool) -> Option<scheduler::Demand> {
         if self.has_task() {
             return None;
         }
 
-        let mut statement = Statement::new(&TaskSpec::demand(role))?;
+        let mut statement = Statement::new(&TaskSpec::demand(role, is_idle))?;
         if let Some(site) = &self.site {
             statement.require_agent(&site.id);
         }
@@ -116,7 +120,7 @@ impl StepRun {
         cx: &Context,
     ) -> bool {
         let agent = AgentProfile::clone(offer.agent());
-        let demand = TaskSpec::demand(offer.role());
+        let demand = TaskSpec::demand(offer.role(), spec.is_idle());
         let taken = match self.check_agent(offer, cx) {
             Some(mismatch) => Err(vec![mismatch]),
             None => offer.take_free(&demand),

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use mezzo_apps_model::Transfer;
 use mezzo_apps_model::backup::RoleStorage;
 use mezzo_backups::{Action, Repository, Step, Volume};
 use mezzo_proto::v1;
@@ -17,19 +16,34 @@ use crate::store::encode;
 
 /// The request is small, so that a step fits on a busy agent.
 const CPUS: f64 = 0.05;
+/// A task that only waits for a client asks for even less.
+const IDLE_CPUS: f64 = 0.01;
 const MEMORY_MB: u32 = 32;
-/// restic keeps the index of the whole repository in memory.
+/// restic keeps the index of the whole repository in memory, and tar all hard links.
 const MEMORY_LIMIT_MB: f64 = 4096.0;
 /// Limit on a step during which the apps run. It ends a step that a storage stalls.
 const TIME_LIMIT: Duration = Duration::from_secs(24 * 3600);
 /// Limit on a step during which the apps are stopped.
 const STANDSTILL_LIMIT: Duration = Duration::from_secs(3600);
 
+/// The image that each agent assembles from the programs of its machine, for the clients' copies.
+const IDLE_IMAGE: &str = "builtin://tar";
+
+/// A volume in a task.
+pub(super) struct TaskMount {
+    pub id: VolumeId,
+    pub path: String,
+    /// True if the volume has a hard limit.
+    pub is_fixed: bool,
+    /// True to show the volume's own directory, and not only the files that apps see.
+    pub is_whole: bool,
+}
+
 /// The description of a task, without its agent.
 pub(super) struct TaskSpec {
     /// `None` for a task that only waits, so that a client can run tar in it.
     step: Option<(Step, RoleStorage)>,
-    mounts: Vec<(Volume, VolumeId)>,
+    mounts: Vec<TaskMount>,
     mode: Mode,
     pub pause: Option<Duration>,
     /// The JSON that a commit stores; empty for other steps.
@@ -51,11 +65,22 @@ impl TaskSpec {
         TaskSpec { step: Some((step, storage.clone())), ..idle }
     }
 
-    /// Describes a task that waits with `volumes` mounted.
+    /// Describes a task that waits with the whole of `volumes` mounted.
     pub fn idle(volumes: &[Volume], ids: Vec<VolumeId>, writes: bool) -> TaskSpec {
+        let mounts = volumes.iter().zip(ids).map(|(volume, id)| TaskMount {
+            id,
+            path: volume.path(),
+            is_fixed: volume.fixed_mb.is_some(),
+            is_whole: true,
+        });
+        TaskSpec::with_mounts(mounts.collect(), writes)
+    }
+
+    /// Describes a task that waits with these mounts.
+    pub fn with_mounts(mounts: Vec<TaskMount>, writes: bool) -> TaskSpec {
         TaskSpec {
             step: None,
-            mounts: volumes.iter().cloned().zip(ids).collect(),
+            mounts,
             mode: if writes { Mode::Rw } else { Mode::Ro },
             pause: None,
             definitions: String::new(),
@@ -63,10 +88,11 @@ impl TaskSpec {
         }
     }
 
-    pub fn demand(role: &str) -> Demand {
+    pub fn demand(role: &str, is_idle: bool) -> Demand {
+        let cpus = if is_idle { IDLE_CPUS } else { CPUS };
         Demand {
             role: role.to_owned(),
-            cpus: Scalar::from_f64(CPUS).unwrap_or(Scalar::MAX),
+            cpus: Scalar::from_f64(cpus).unwrap_or(Scalar::MAX),
             mem_mb: Scalar::from_units(MEMORY_MB),
             ..Demand::default()
         }
@@ -133,11 +159,11 @@ impl TaskSpec {
             ..DockerInfo::default()
         };
         if self.is_idle() {
-            docker.image = Transfer::IMAGE.to_owned();
+            docker.image = IDLE_IMAGE.to_owned();
             docker.parameters.push(parameter("network", "none"));
         }
 
-        let views = self.mounts.iter().map(|(volume, id)| self.view(volume, id));
+        let views = self.mounts.iter().map(|mount| self.view(mount));
         v1::ContainerInfo {
             r#type: v1::container_info::Type::Docker as i32,
             docker: Some(docker),
@@ -146,12 +172,12 @@ impl TaskSpec {
         }
     }
 
-    fn view(&self, volume: &Volume, id: &VolumeId) -> v1::Volume {
+    fn view(&self, mount: &TaskMount) -> v1::Volume {
         let view = source::View {
-            persistence_id: id.to_string(),
-            whole: Some(true),
+            persistence_id: mount.id.to_string(),
+            whole: Some(mount.is_whole),
             pause: self.pause.map(duration),
-            overdraft: Some(volume.fixed_mb.is_none()),
+            overdraft: Some(!mount.is_fixed),
             ..source::View::default()
         };
         let source = Source {
@@ -162,7 +188,7 @@ impl TaskSpec {
 
         v1::Volume {
             mode: self.mode as i32,
-            container_path: volume.path(),
+            container_path: mount.path.clone(),
             source: Some(source),
             ..v1::Volume::default()
         }

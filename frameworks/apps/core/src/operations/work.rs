@@ -1,23 +1,35 @@
-//! The two kinds of work that an operation can do.
+//! The kinds of work that an operation can do.
 
-use mezzo_apps_model::backup::{DataSet, OperationKind, OperationPhase, RoleStorage};
+use mezzo_apps_model::backup::{
+    ClientCopy, DataSet, Operation, OperationKind, OperationPhase, RoleStorage, StepTask,
+};
 use mezzo_apps_model::{BackupMode, PathId};
 use mezzo_backups::{Action, Repository, SnapshotId};
+use mezzo_proto::v1::scheduler;
 use mezzo_toolkit::AgentProfile;
+use mezzo_types::AgentId;
 use serde::{Deserialize, Serialize};
 
+use super::destination::Destination;
 use super::selector::Selector;
 use super::set_work::{Purpose, SetWork};
+use super::step_run::StepResult;
 use super::storages::Storages;
 use super::task_spec::TaskSpec;
+use super::transfer::TransferWork;
+use super::wait::OperationWait;
 use super::{Parts, View};
+use crate::Error;
+use crate::context::Context;
 use crate::kept_volumes::KeptReservation;
+use crate::offer::Offer;
 use crate::workload::Workload;
 
 #[derive(Serialize, Deserialize)]
 pub(super) enum Work {
     Access(Access),
     Set(SetWork),
+    Transfer(TransferWork),
 }
 
 /// A single step that needs no volumes.
@@ -82,12 +94,23 @@ impl Work {
             Work::Access(Access { action: Action::Forget { .. }, .. }) => OperationKind::Forget,
             Work::Access(_) => OperationKind::Inspect,
             Work::Set(work) => work.kind(),
+            Work::Transfer(work) => work.kind(),
         }
+    }
+
+    /// Returns whether the work changes a repository, or reads or fills volumes.
+    pub fn touches_data(&self) -> bool {
+        !matches!(self.kind(), OperationKind::Check | OperationKind::Inspect)
     }
 
     /// Returns whether the work needs its repository and its volumes for itself.
     pub fn is_exclusive(&self) -> bool {
-        !matches!(self.kind(), OperationKind::Check | OperationKind::Inspect)
+        self.touches_data() && !self.kind().is_transfer()
+    }
+
+    /// Returns whether a client copies the data, so that the tasks only wait.
+    pub fn has_client(&self) -> bool {
+        self.storage().is_none()
     }
 
     /// Returns whether the work is so frequent that the journal must not record it.
@@ -95,6 +118,7 @@ impl Work {
         match self {
             Work::Access(_) => self.kind() == OperationKind::Inspect,
             Work::Set(work) => work.is_scheduled(),
+            Work::Transfer(_) => false,
         }
     }
 
@@ -117,20 +141,25 @@ impl Work {
 
     pub fn purpose(&self) -> Option<&Purpose> {
         match self {
-            Work::Access(_) => None,
+            Work::Access(_) | Work::Transfer(_) => None,
             Work::Set(work) => Some(work.purpose()),
         }
     }
 
     /// Returns whether the work concerns one of the selected volumes.
     pub fn overlaps(&self, selector: &Selector) -> bool {
-        matches!(self, Work::Set(work) if work.selector().overlaps(selector))
+        match self {
+            Work::Access(_) => false,
+            Work::Set(work) => work.selector().overlaps(selector),
+            Work::Transfer(work) => work.selector().overlaps(selector),
+        }
     }
 
     pub fn storage(&self) -> Option<&RoleStorage> {
         match self {
             Work::Access(access) => Some(&access.storage),
             Work::Set(work) => work.storage(),
+            Work::Transfer(_) => None,
         }
     }
 
@@ -138,6 +167,7 @@ impl Work {
         match self {
             Work::Access(_) => &[OperationPhase::Accessing],
             Work::Set(work) => work.phases(),
+            Work::Transfer(work) => work.phases(),
         }
     }
 
@@ -145,8 +175,9 @@ impl Work {
     pub fn sites(&self, phase: OperationPhase) -> Vec<Option<AgentProfile>> {
         match self {
             Work::Access(_) if phase == OperationPhase::Accessing => vec![None],
-            Work::Access(_) => Vec::new(),
             Work::Set(work) => work.sites(phase).into_iter().map(Some).collect(),
+            Work::Transfer(work) if phase == OperationPhase::Copying => vec![work.site().cloned()],
+            Work::Access(_) | Work::Transfer(_) => Vec::new(),
         }
     }
 
@@ -163,6 +194,139 @@ impl Work {
                 Some(TaskSpec::step(storage, repository.clone(), action.clone(), Vec::new()))
             }
             Work::Set(work) => work.task_spec(id, set, step, view),
+            Work::Transfer(work) => work.task_spec(view.cx),
+        }
+    }
+
+    /// Prepares the first phase, and updates the description of the set.
+    pub fn begin(
+        &mut self,
+        set: &mut DataSet,
+        storages: &Storages,
+        parts: &mut Parts,
+    ) -> Result<(), Error> {
+        match self {
+            Work::Access(_) => {}
+            Work::Set(work) => work.begin(set, storages, parts)?,
+            Work::Transfer(work) => work.begin(&set.role, parts),
+        }
+        Ok(())
+    }
+
+    /// Continues the work of a former leader.
+    pub fn resume(&mut self, cx: &mut Context) {
+        match self {
+            Work::Access(_) => {}
+            Work::Set(work) => work.resume(cx),
+            Work::Transfer(work) => work.resume(cx),
+        }
+    }
+
+    /// Does the work of a phase that needs no task. Returns `None` if that work is done.
+    pub fn review(
+        &mut self,
+        phase: OperationPhase,
+        has_tasks: bool,
+        parts: &mut Parts,
+    ) -> Result<Option<OperationWait>, Error> {
+        match self {
+            Work::Access(_) => Ok(None),
+            Work::Set(work) => work.review(phase, parts),
+            Work::Transfer(work) => work.review(phase, has_tasks, parts),
+        }
+    }
+
+    /// Returns the demands for new volumes; `None` if the phase needs no offers for them.
+    pub fn demands(&self, phase: OperationPhase, view: View) -> Option<Vec<scheduler::Demand>> {
+        match self {
+            Work::Access(_) => None,
+            Work::Set(work) => work.demands(phase, view),
+            Work::Transfer(work) => work.demands(phase, view),
+        }
+    }
+
+    pub fn use_offers(&mut self, phase: OperationPhase, offers: &mut [Offer], parts: &mut Parts) {
+        match self {
+            Work::Access(_) => {}
+            Work::Set(work) => work.use_offers(phase, offers, parts),
+            Work::Transfer(work) => work.use_offers(phase, offers, parts),
+        }
+    }
+
+    /// Takes the result of a phase that has ended.
+    pub fn complete(
+        &mut self,
+        id: &SnapshotId,
+        set: &DataSet,
+        phase: OperationPhase,
+        result: StepResult,
+        storages: &mut Storages,
+        parts: &mut Parts,
+    ) -> Result<(), Error> {
+        match self {
+            Work::Access(access) => access.complete(&set.owner, storages, parts),
+            Work::Set(work) => work.complete(id, set, phase, result, storages, parts)?,
+            Work::Transfer(work) => work.complete(phase, &set.role, parts)?,
+        }
+        Ok(())
+    }
+
+    /// Gives the work up before its switch. Returns true if the start of apps must be awaited.
+    pub fn abort(&mut self, phase: OperationPhase, error: &Error, parts: &mut Parts) -> bool {
+        match self {
+            Work::Access(_) => {}
+            Work::Set(work) => return work.abort(phase, error, parts),
+            Work::Transfer(work) => work.unlock(parts),
+        }
+        false
+    }
+
+    /// Gives up work that a backup of the masters has brought back. That work may have continued
+    /// since, so no volume is deleted.
+    pub fn distrust(&mut self, parts: &mut Parts) {
+        if let Some(destination) = self.take_destination() {
+            destination.keep(parts.cx);
+        }
+        match self {
+            Work::Access(_) => {}
+            Work::Set(work) => work.unlock(parts),
+            Work::Transfer(work) => work.unlock(parts),
+        }
+    }
+
+    /// Takes the new volumes from work that will not switch to them.
+    pub fn take_destination(&mut self) -> Option<Destination> {
+        match self {
+            Work::Access(_) => None,
+            Work::Set(work) => work.take_destination(),
+            Work::Transfer(work) => work.take_destination(),
+        }
+    }
+
+    /// Returns the agent with this id if the remaining phases need that agent.
+    pub fn needed_agent(&self, phase: OperationPhase, id: &AgentId) -> Option<&AgentProfile> {
+        match self {
+            Work::Access(_) => None,
+            Work::Set(work) => work.needed_agent(phase, id),
+            Work::Transfer(work) => work.site().filter(|agent| agent.id == *id),
+        }
+    }
+
+    /// Describes the work of the client, given the tasks on the [sites](Self::sites).
+    pub fn client_copy(&self, mut tasks: Vec<StepTask>) -> Option<ClientCopy> {
+        match self {
+            Work::Access(_) => None,
+            Work::Set(work) => work.client_copy(tasks),
+            Work::Transfer(work) => Some(work.client_copy(tasks.pop()?)),
+        }
+    }
+
+    /// Adds the figures of the work to the description of its operation.
+    pub fn describe(&self, operation: &mut Operation) {
+        match self {
+            Work::Access(_) => {}
+            Work::Set(work) => work.describe(operation),
+            Work::Transfer(work) => work.describe(operation),
         }
     }
 }

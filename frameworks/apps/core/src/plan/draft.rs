@@ -292,10 +292,7 @@ impl<'a> Draft<'a> {
     pub fn revert_group(&mut self, id: &PathId, version: Timestamp) -> Result<(), Error> {
         self.apps.extend(self.catalog.apps(id).map(|app| (app.id.clone(), None)));
         for app in self.catalog.apps_at(id, version)? {
-            // A transfer would stop the users of its volume again.
-            if app.transfer().is_none() {
-                self.put(Arc::unwrap_or_clone(app));
-            }
+            self.put(Arc::unwrap_or_clone(app));
         }
         Ok(())
     }

@@ -164,7 +164,7 @@ impl ProjectMounts<'_> {
         if own.role != sharer.role {
             return Err(MountError::Role { app, name });
         }
-        if own.has_user_namespace() != sharer.has_user_namespace() && own.transfer().is_none() {
+        if own.has_user_namespace() != sharer.has_user_namespace() {
             return Err(MountError::Privileged { app, other, name });
         }
 
@@ -190,8 +190,7 @@ impl ProjectMounts<'_> {
             .flat_map(|app| distinct_indexes(app).map(move |index| (app.clone(), index)));
         let mut homes: BTreeMap<PathId, Vec<(u32, &AgentProfile)>> = BTreeMap::new();
         for set in VolumeSet::all(members) {
-            // An export is the way out of a set that is split.
-            if !set.apps().any(|app| self.changes(app) && app.transfer().is_none()) {
+            if !set.apps().any(|app| self.changes(app)) {
                 continue;
             }
 

@@ -136,7 +136,7 @@ impl Removal {
     }
 }
 
-/// The volume of an import or a move ends with that operation.
+/// The volume that an operation fills ends with that operation.
 fn holds_data(volume: &ProjectVolume) -> bool {
     matches!(
         volume.standing,

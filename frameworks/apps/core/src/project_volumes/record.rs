@@ -1,6 +1,6 @@
 //! The record of a project's volume.
 
-use mezzo_apps_model::{PathId, VolumeKey};
+use mezzo_apps_model::VolumeKey;
 use mezzo_toolkit::{AgentProfile, Demand, VolumeDemand};
 use mezzo_types::Scalar;
 use serde::{Deserialize, Serialize};
@@ -36,9 +36,7 @@ pub struct ProjectVolume {
 pub enum VolumeStanding {
     /// Tasks that mount the name get this volume.
     Current,
-    /// This job fills the volume with an import.
-    Incoming(PathId),
-    /// A restore or a move fills the volume. No app gets it before that operation is complete.
+    /// An operation fills the volume. No app gets it before that operation is complete.
     Prepared,
     /// The volume has lost its name, and stays until a user deletes it.
     Replaced,
@@ -88,7 +86,13 @@ impl ProjectVolume {
 
     /// Returns whether new tasks can get the volume.
     pub(crate) fn is_mountable(&self) -> bool {
-        matches!(self.standing, VolumeStanding::Current | VolumeStanding::Incoming(_))
+        self.standing == VolumeStanding::Current
+    }
+
+    /// Returns whether the volume waits for more space.
+    pub(crate) fn must_grow(&self) -> bool {
+        matches!(self.standing, VolumeStanding::Current | VolumeStanding::Prepared)
+            && self.wanted_mb > self.size_mb
     }
 
     /// Returns whether running apps may have the volume under its name.

@@ -4,8 +4,6 @@ use mezzo_apps_model::VolumeKey;
 use mezzo_apps_model::backup::OperationKind;
 use mezzo_toolkit::Mismatch;
 
-use super::Lock;
-
 const STRAY: &str = "a task that the backup lacks may use the volumes; adopt or remove the \
                      project's held apps, which `mezzo app ls` lists";
 const INVENTORY: &str =
@@ -19,12 +17,8 @@ pub(crate) enum VolumeWait {
     #[error("the volume {0} does not exist yet")]
     Missing(VolumeKey),
     #[error(
-        "an {} has locked the volume {}; wait until it ends, or cancel it with `mezzo job rm {}`",
-        .0.direction, .0.key, .0.job
-    )]
-    Locked(Lock),
-    #[error(
-        "a {kind} has locked the volume {key}; `mezzo app backups {}` shows its progress",
+        "the running {kind} has locked the volume {key}; wait until it ends, or cancel it with \
+         `mezzo app cancel {}`",
         .key.project
     )]
     Standstill { key: VolumeKey, kind: OperationKind },
@@ -80,7 +74,6 @@ impl From<VolumeWait> for Mismatch {
             VolumeWait::Contested => CONTESTED,
             VolumeWait::Operation => OPERATION,
             VolumeWait::Missing(_)
-            | VolumeWait::Locked(_)
             | VolumeWait::Standstill { .. }
             | VolumeWait::Unconfirmed { .. }
             | VolumeWait::External { .. }

@@ -21,12 +21,12 @@ use crate::plan::{
     Basis, CarryOver, Draft, Harms, ImageChoice, MissingImage, ProjectMounts, ReleasePlan, Removal,
 };
 use crate::projects::ReleaseRecord;
+use crate::sets;
 use crate::workload::Workload;
 use crate::{
     Change, Command, DeploymentId, Error, Event, Goal, ImageError, Immovable, Instance, InstanceId,
     OperationPlan, OperationRequest, Plan, Request, RunningDeployment, Source, Transition,
 };
-use crate::{sets, transfers};
 
 impl Scheduler {
     /// Validates a change and returns its effects, without changing anything. [`Plan::pin_secrets`]
@@ -99,15 +99,6 @@ impl Scheduler {
                     }
                 }
                 draft.add_one_off(&app, command)?;
-            }
-            Change::Transfer(project, direction, transfer) => {
-                let id = draft.unused_id(&format!(
-                    "{}/{direction}",
-                    project.as_str().trim_end_matches('/')
-                ))?;
-                let job = transfers::plan_job(id, direction, transfer, &self.workloads, &self.cx)?;
-                self.operations.check_transfer(&job)?;
-                draft.put(job);
             }
             Change::KillAndScale(ids) => victims = self.scale_down(&mut draft, ids)?,
             Change::RemoveRoutes(claim) => draft.remove_routes(&claim)?,
@@ -412,10 +403,6 @@ impl Scheduler {
                 outcome.ok_or(Error::NotAJob(id))??;
             }
             Command::KeepAlive(id) => _ = self.command(&id, |job, cx| job.keep_alive(cx))?,
-            Command::FinishTransfer(id) => {
-                transfers::finish(&id, &mut self.workloads, &mut self.cx)?;
-                self.remove_apps([id].into());
-            }
             Command::RemoveBackupStorage(role) => {
                 self.operations.remove_storage(&role, author, &mut self.cx)?;
             }
@@ -447,7 +434,7 @@ impl Scheduler {
         self.command(&id, |job, cx| job.start_run(env, cx))?.ok_or(Error::NotAJob(id))?
     }
 
-    /// Validates a request for backups, restores or moves, without changing anything.
+    /// Validates a request for operations, without changing anything.
     pub fn plan_operations(&self, request: OperationRequest) -> Result<OperationPlan, Error> {
         self.operations.plan(request, self.view())
     }

@@ -15,7 +15,7 @@ use crate::sets::requests::{SetReplacement, check_agent};
 use crate::workload::Workload;
 use crate::{
     Error, Goal, Instance, InstanceId, Irreplaceable, Listing, ProjectVolume, VolumeError,
-    VolumeId, VolumeStanding, successors, transfers, volume_deletions,
+    VolumeId, VolumeStanding, successors, volume_deletions,
 };
 
 impl Scheduler {
@@ -91,7 +91,7 @@ impl Scheduler {
     /// Describes the projects' volumes in the group `id`, or those that the app `id` mounts.
     fn listed_project_volumes(&self, id: &PathId) -> Vec<Volume> {
         let group = self.catalog.app(id).map_or_else(|| id.clone(), |app| app.volume_project());
-        let tasks = transfers::mounting(&group, &self.workloads);
+        let tasks = self.workloads.mounting(&group);
         let in_use = BTreeSet::from_iter(tasks.flat_map(|task| task.app.volume_keys(task.index)));
 
         let records = self.cx.volumes.within(&group);
@@ -111,11 +111,10 @@ impl Scheduler {
             VolumeStanding::Current if users.is_empty() => VolumeState::Kept,
             VolumeStanding::Current if is_in_use => VolumeState::Used,
             VolumeStanding::Current => VolumeState::Idle,
-            VolumeStanding::Incoming(_) if !users.is_empty() => VolumeState::Incoming,
             VolumeStanding::Prepared => VolumeState::Incoming,
             VolumeStanding::Replaced => VolumeState::Replaced,
             VolumeStanding::Rival => VolumeState::Contested,
-            VolumeStanding::Incoming(_) | VolumeStanding::Deleted => return None,
+            VolumeStanding::Deleted => return None,
         };
 
         let usage = self.cx.growth.use_of(id);
@@ -139,14 +138,6 @@ impl Scheduler {
             users,
             state,
         })
-    }
-
-    /// Returns the apps whose tasks must end before the client of a transfer may copy.
-    ///
-    /// # Errors
-    /// Fails unless the task of `job` is running.
-    pub fn awaited_by_transfer(&self, job: &PathId) -> Result<BTreeSet<PathId>, Error> {
-        transfers::awaited_apps(job, &self.workloads)
     }
 
     /// Returns the records of the volumes of a project, and of the projects in it.

@@ -15,13 +15,11 @@ use super::VolumeSet;
 use super::user::User;
 use crate::context::Context;
 use crate::offer::Offer;
-use crate::project_volumes::{
-    PROJECT_VOLUMES_MAX, VolumeStage, VolumeWait, disk_demand, standing_for,
-};
+use crate::project_volumes::{PROJECT_VOLUMES_MAX, VolumeStage, VolumeWait, disk_demand};
 use crate::rooms::{Room, RoomId, Size, demand_outside_room};
 use crate::timers::Timer;
 use crate::workload::check_machine;
-use crate::{ProjectVolume, VolumeId, VolumeStanding, tenant};
+use crate::{ProjectVolume, VolumeId, tenant};
 
 /// Size of a new volume without a hard limit.
 pub(crate) const INITIAL_SIZE_MB: u64 = 256;
@@ -58,7 +56,6 @@ pub(crate) enum Ban {
 }
 
 struct MissingVolume {
-    standing: VolumeStanding,
     fixed_mb: Option<u64>,
 }
 
@@ -112,9 +109,7 @@ impl<'a> Creation<'a> {
                 if let Err(VolumeWait::Missing(key)) = cx.volumes.resolve(app, mount, *index)
                     && first.get_or_insert(app).role == app.role
                 {
-                    let volume =
-                        MissingVolume { standing: standing_for(app), fixed_mb: mount.size };
-                    volumes.entry(key).or_insert(volume);
+                    volumes.entry(key).or_insert(MissingVolume { fixed_mb: mount.size });
                 }
             }
         }
@@ -125,11 +120,10 @@ impl<'a> Creation<'a> {
     }
 
     pub fn ban(&self, cx: &Context) -> Option<Ban> {
-        let starts_empty = self.volumes.values().any(|new| new.standing == VolumeStanding::Current);
-        let standstill = self.set.volumes.iter().find_map(|key| cx.volumes.standstill(key));
+        let standstill = self.set.volumes.iter().find_map(|key| cx.volumes.standstill(key, false));
         if let Some(doubt) = self.set.doubt(&cx.volumes).or(standstill) {
             Some(Ban::Doubt(doubt))
-        } else if starts_empty && cx.last_restore.lacks_agents() {
+        } else if cx.last_restore.lacks_agents() {
             Some(Ban::Restore)
         } else if let Some(service) = self.set.apps().find(|app| self.has_old_volume(app, cx)) {
             Some(Ban::NotCarriedOver(service.id.clone()))
@@ -246,12 +240,8 @@ impl<'a> Creation<'a> {
     pub fn carry_out(self, offer: &mut Offer, placements: &mut Placements, cx: &mut Context) {
         let agent = offer.agent().clone();
         for (key, new) in self.volumes {
-            let id = match new.standing {
-                VolumeStanding::Incoming(_) => VolumeId::for_import(&key, cx.ids.next_uuid()),
-                _ => VolumeId::new(&key, cx.ids.next_uuid()),
-            };
+            let id = VolumeId::new(&key, cx.ids.next_uuid());
             let mut volume = ProjectVolume::new(id, key, &self.app.role, &agent, new.size_mb());
-            volume.standing = new.standing;
             volume.fixed_mb = new.fixed_mb;
 
             if !offer.is_full() {

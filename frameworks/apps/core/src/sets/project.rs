@@ -212,14 +212,13 @@ impl ProjectSets {
         }
     }
 
-    /// Destroys the volumes that a user has deleted, and those of imports that have not finished.
+    /// Destroys the volumes that a user has deleted.
     fn destroy_abandoned_volumes(&self, cx: &mut Context) {
         let is_abandoned = |volume: &&ProjectVolume| match &volume.standing {
             VolumeStanding::Deleted => {
                 let mount = (volume.key.clone(), volume.agent.id.clone());
                 self.users.values().all(|user| !user.activity.stopping.contains(&mount))
             }
-            VolumeStanding::Incoming(job) => !self.users.contains_key(job),
             VolumeStanding::Current if is_on(Bug::DeletesUnmountedVolumes) => {
                 self.set_of(&volume.key).is_none()
             }
@@ -287,8 +286,8 @@ impl ProjectSets {
             wishes.entry(role.clone()).or_default().demands.extend(demand);
         }
 
-        for volume in cx.volumes.of_project(&self.id).filter(|volume| volume.is_mountable()) {
-            if !volume.is_unconfirmed() && volume.wanted_mb <= volume.size_mb {
+        for volume in cx.volumes.of_project(&self.id) {
+            if !(volume.must_grow() || (volume.is_mountable() && volume.is_unconfirmed())) {
                 continue;
             }
             let labels = cx.engine.labels(&(&volume.id).into());

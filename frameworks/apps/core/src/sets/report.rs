@@ -51,12 +51,6 @@ impl<'a> MountReport<'a> {
 
         match self.first_wait() {
             Some((index, wait)) => Some(match self.creation(&wait) {
-                Some(creation) if self.workload.app().transfer().is_some() => {
-                    format!(
-                        "the import needs a new volume: {}",
-                        self.creation_phrase(&creation, index)
-                    )
-                }
                 Some(creation) => format!("{wait}: {}", self.creation_phrase(&creation, index)),
                 None => wait.to_string(),
             }),

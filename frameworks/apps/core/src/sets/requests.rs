@@ -223,13 +223,6 @@ fn stop_users(
     workloads: &mut Workloads,
     cx: &mut Context,
 ) {
-    // An import would tie the set to its former agent.
-    let volumes = keys.iter().flat_map(|key| cx.volumes.named(key));
-    let incoming = volumes.filter(|volume| matches!(volume.standing, VolumeStanding::Incoming(_)));
-    for id in Vec::from_iter(incoming.map(|volume| volume.id.clone())) {
-        cx.volumes.set_standing(&id, VolumeStanding::Deleted, &mut cx.store);
-    }
-
     for app in BTreeSet::from_iter(keys.iter().flat_map(|key| sets.users_of_key(key))) {
         workloads.change(&app, |workload| workload.leave_volumes(keys, home, cx));
     }

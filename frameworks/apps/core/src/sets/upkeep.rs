@@ -27,7 +27,7 @@ pub(super) fn tend_offered(
         return;
     }
 
-    if volume.is_mountable() && volume.wanted_mb > volume.size_mb {
+    if volume.must_grow() {
         grow(volume, offer, cx);
     }
     let reservation = cx.volume_reservation(&volume.id);

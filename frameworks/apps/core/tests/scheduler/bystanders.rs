@@ -9,7 +9,6 @@ use mezzo_apps_model::backup::{OperationKind, OperationPhase, StartBackup, Start
 use mezzo_proto::v1::TaskState;
 use serde_json::json;
 
-use crate::data_ledger::PROJECT;
 use crate::data_owner::{mount, volumes};
 use crate::operations::{unfinished, writer};
 use crate::simulation::pick;
@@ -89,7 +88,6 @@ pub fn check_kill(world: &World, task: &str) {
 fn has_other_cause(world: &World, task: &str) -> bool {
     let Some(task) = world.cluster.tasks.get(task) else { return true };
     let agent = &world.cluster.agents[task.agent];
-    let has_transfer =
-        world.scheduler.catalog().apps(&id(PROJECT)).any(|app| app.transfer().is_some());
+    let has_transfer = unfinished(world).iter().any(|operation| operation.kind.is_transfer());
     agent.is_draining || agent.is_shutting_down || has_transfer
 }

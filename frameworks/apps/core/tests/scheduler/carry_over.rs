@@ -1,8 +1,7 @@
 //! Compose services of Mezzo 0.2, whose volumes pass to their project.
 
-use mezzo_apps_core::{Change, Command, InstanceId, Source};
-use mezzo_apps_model::Direction;
-use mezzo_apps_model::api::StartTransfer;
+use mezzo_apps_core::{Change, Command, InstanceId, OperationRequest, Source};
+use mezzo_apps_model::backup::{Direction, StartTransfer};
 use serde_json::{Value, json};
 
 use crate::mounts::{dry_run, service, with_apps};
@@ -45,9 +44,10 @@ fn with_image_volume(instances: u32) -> World {
 }
 
 fn transfer_refusal(world: &World, direction: Direction, name: &str, stop: bool) -> Option<String> {
-    let request = StartTransfer { name: name.to_owned(), stop, ..StartTransfer::default() };
-    let change = Change::Transfer(id("/shop"), direction, request);
-    world.plan(change, by_ann(Source::Command)).err().map(|error| error.to_string())
+    let request =
+        StartTransfer { direction, name: name.to_owned(), stop, ..StartTransfer::default() };
+    let plan = world.scheduler.plan_operations(OperationRequest::Transfer(id("/shop"), request));
+    plan.err().map(|error| error.to_string())
 }
 
 /// Returns the records of a service whose task has outlasted the carry-over.

@@ -99,6 +99,9 @@ impl Custodian {
 
         report_clients(world);
         for operation in world.scheduler.operations(&PathId::root()) {
+            if operation.kind.is_transfer() {
+                continue;
+            }
             if can_copy(world, &operation) && world.below(3) > 0 {
                 _ = copy(world, &operation);
             } else if operation.copy.is_some() && world.below(2) == 0 {
@@ -237,6 +240,7 @@ fn success(operation: &Operation) -> Option<Success> {
     match operation.kind {
         _ if operation.phase != OperationPhase::Succeeded => None,
         OperationKind::Check | OperationKind::Inspect | OperationKind::Forget => None,
+        OperationKind::Import | OperationKind::Export => None,
         OperationKind::Backup => Some(Success::Backup),
         OperationKind::Restore => Some(Success::Restore),
         OperationKind::Move if operation.backup.is_some() => Some(Success::Move),
@@ -250,10 +254,8 @@ fn can_copy(world: &World, operation: &Operation) -> bool {
         let task = world.cluster.tasks.get(&step.task_id);
         task.is_some_and(|task| !world.cluster.agents[task.agent].is_silent())
     };
-    operation
-        .copy
-        .as_ref()
-        .is_some_and(|copy| is_reachable(&copy.source) && is_reachable(&copy.target))
+    let mut tasks = operation.copy.iter().flat_map(|copy| [&copy.source, &copy.target]);
+    operation.copy.is_some() && tasks.all(|task| task.as_ref().is_some_and(is_reachable))
 }
 
 fn cancel_any(world: &mut World) {

@@ -9,7 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use mezzo_apps_core::Catalog;
-use mezzo_apps_model::{Transfer, VolumeKey};
+use mezzo_apps_model::VolumeKey;
 use mezzo_proto::v1::TaskState;
 use mezzo_proto::v1::scheduler::Call;
 use mezzo_tests_scripted_master::{Task, View, volume_ids};
@@ -193,7 +193,6 @@ impl Ledger {
 /// Returns the views of a task with their names. The client of a transfer checks its own view,
 /// and the disks check the copies of an operation.
 fn named_views(task: &Task) -> impl Iterator<Item = (VolumeKey, &View)> {
-    let views =
-        task.views.iter().filter(|view| view.path != Transfer::PATH && !is_of_operation(task));
+    let views = task.views.iter().filter(|_| !is_of_operation(task));
     views.map(|view| (key(view.path.trim_start_matches('/'), task.index), view))
 }

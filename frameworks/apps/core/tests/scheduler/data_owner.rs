@@ -3,15 +3,17 @@
 
 use std::collections::BTreeSet;
 
-use mezzo_apps_core::{Change, Command, ProjectVolume, Source, VolumeStanding};
-use mezzo_apps_model::api::{RunCommand, StartTransfer};
-use mezzo_apps_model::{COMPOSE_SERVICE_LABEL, Direction, PathId};
+use mezzo_apps_core::{Change, Command, OperationRequest, ProjectVolume, Source, VolumeStanding};
+use mezzo_apps_model::api::RunCommand;
+use mezzo_apps_model::backup::{Direction, OperationKind, OperationPhase, StartTransfer};
+use mezzo_apps_model::{COMPOSE_SERVICE_LABEL, PathId, VolumeKey};
 use serde_json::{Value, json};
 
 use crate::data_ledger::{PER_REPLICA, PROJECT, key};
 use crate::images::with_image;
 use crate::projects::{file, migration, release, service};
 use crate::simulation::pick;
+use crate::steps::is_of_operation;
 use crate::world::{World, by_ann, id};
 
 const NAMES: [&str; 5] = ["data", "logs", "files", "cache", "fixed"];
@@ -54,8 +56,8 @@ pub const ACTIONS: [(Action, usize); 12] = [
 pub struct Owner {
     /// The last file that the scheduler has accepted, with the database first.
     file: Vec<Value>,
-    /// The job of the transfer whose client is running.
-    transfer: Option<PathId>,
+    /// The operation and the volume of the transfer whose client is running.
+    transfer: Option<(String, VolumeKey)>,
     /// The actions that the scheduler has accepted, and the transfers that have finished.
     pub completed: BTreeSet<Action>,
 }
@@ -170,43 +172,44 @@ impl Owner {
             allow_stops(world);
         }
 
-        let request = StartTransfer { name: key.name, index: key.index, role: None, stop };
-        if let Ok(plan) = world.try_change(Change::Transfer(key.project, direction, request), false)
-        {
-            self.transfer = plan.apps.keys().next().cloned();
+        let name = key.name.clone();
+        let request = StartTransfer { direction, name, index: key.index, role: None, stop };
+        if let Ok(mut started) = world.operate(OperationRequest::Transfer(id(PROJECT), request)) {
+            self.transfer = Some((started.remove(0).id, key));
         }
     }
 
     /// Sometimes finishes a transfer that may copy. Checks `transfer-alone`: no app then writes to
     /// the volume.
     pub fn continue_transfer(&mut self, world: &mut World) {
-        let Some(job) = self.transfer.clone() else { return };
-        _ = world.execute(Command::KeepAlive(job.clone()));
-        let may_copy = world.scheduler.awaited_by_transfer(&job).is_ok_and(|apps| apps.is_empty());
-        let Some(view) = world.tasks(job.as_str(), |task| task.views[0].clone()).pop() else {
+        let Some((transfer, key)) = self.transfer.clone() else { return };
+        _ = world.execute(Command::ContinueCopy(transfer.clone()));
+        let copy = world.scheduler.operation(&transfer).and_then(|operation| operation.copy);
+        let step = copy.and_then(|copy| copy.source.or(copy.target));
+        let Some(task) = step.and_then(|step| world.cluster.tasks.get(&step.task_id)) else {
             return;
         };
-        if !may_copy || world.below(3) == 0 {
+        let view = task.views[0].clone();
+        if world.below(3) == 0 {
             return;
         }
 
         self.transfer = None;
-        let (direction, key) = world.scheduler.catalog().app(&job).unwrap().transfer().unwrap();
         let old = volumes(world)
             .into_iter()
             .find(|old| old.key == key && is_current(world, old.id.as_str()));
-        if world.execute(Command::FinishTransfer(job)).is_err() || !is_current(world, &view.volume)
-        {
+        _ = world.execute(Command::ConfirmCopy(transfer.clone()));
+        let ended = world.scheduler.operation(&transfer).unwrap();
+        if ended.phase != OperationPhase::Succeeded {
             return;
         }
+        assert!(is_current(world, &view.volume), "{ended:?}");
 
         let old = old.map(|old| old.id.to_string()).unwrap_or_default();
-        let writer = world
-            .cluster
-            .live_tasks()
-            .find(|task| task.writes_to(&old) && !task.app.contains("/import-"));
+        let writer =
+            world.cluster.live_tasks().find(|task| task.writes_to(&old) && !is_of_operation(task));
         assert!(writer.is_none(), "transfer-alone: {writer:?}");
-        if direction == Direction::Import {
+        if ended.kind == OperationKind::Import {
             world.ledger().retire(&old);
             world.ledger().assign(&key, &view.volume);
             self.completed.insert(Action::Import);

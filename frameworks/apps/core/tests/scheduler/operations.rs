@@ -157,8 +157,8 @@ pub fn report_clients(world: &mut World) {
 /// Does the work of the client of a move without a storage.
 pub fn copy(world: &mut World, operation: &Operation) -> Result<(), Error> {
     let copy = operation.copy.as_ref().unwrap();
-    let [source, target] =
-        [&copy.source, &copy.target].map(|task| world.cluster.tasks[&task.task_id].clone());
+    let [source, target] = [&copy.source, &copy.target]
+        .map(|task| world.cluster.tasks[&task.as_ref().unwrap().task_id].clone());
 
     for path in &copy.paths {
         let original = &view_at(&source, path).volume;

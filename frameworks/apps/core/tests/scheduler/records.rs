@@ -23,7 +23,7 @@ use crate::projects;
 use crate::steps::{Fault, Work};
 use crate::world::{Records, World, app, id, job, resident};
 
-const SAMPLES: [&str; 20] = [
+const SAMPLES: [&str; 21] = [
     include_str!("records/1.tsv"),
     include_str!("records/2.tsv"),
     include_str!("records/3.tsv"),
@@ -44,9 +44,10 @@ const SAMPLES: [&str; 20] = [
     include_str!("records/18.tsv"),
     include_str!("records/19.tsv"),
     include_str!("records/20.tsv"),
+    include_str!("records/21.tsv"),
 ];
 /// Fields that are still read, but no longer written.
-const FORMER_FIELDS: [&str; 2] = ["step", "workload/hold/Paused"];
+const FORMER_FIELDS: [&str; 3] = ["step", "volume/standing/Incoming", "workload/hold/Paused"];
 
 fn parse(sample: &str) -> Records {
     let records = sample.lines().map(|line| line.split_once('\t').unwrap());
@@ -460,7 +461,7 @@ fn each_sample_is_migrated_once_whichever_write_a_crash_interrupts() {
             load(&mut records, batches);
             load(&mut records, usize::MAX);
 
-            assert_eq!(records["framework:format"], b"2");
+            assert_eq!(records["framework:format"], b"3");
             assert!(!records.keys().any(|key| key.starts_with("step")), "{batches}");
             let rewritten = load(&mut records, usize::MAX).concat();
             assert!(rewritten.iter().all(|(key, _)| !key.contains("format")), "{batches}");

@@ -4,8 +4,8 @@ use mezzo_apps_core::{
     AgentDisk, Change, Command, DiskReading, Error, Immovable, Input, InstanceId, VolumeError,
     VolumeId, VolumeStanding,
 };
-use mezzo_apps_model::Direction;
-use mezzo_apps_model::api::{RunCommand, StartTransfer};
+use mezzo_apps_model::api::RunCommand;
+use mezzo_apps_model::backup::{Direction, StartTransfer};
 use mezzo_proto::v1::TaskState;
 use mezzo_types::Resources;
 use serde_json::{Value, json};
@@ -89,11 +89,12 @@ pub fn records() -> Records {
     force(&mut world, Command::DeleteVolumes(first)).unwrap();
 
     let name = "data".to_owned();
-    let import = StartTransfer { name, index: Some(0), stop: true, ..StartTransfer::default() };
-    world.change(Change::Transfer(id("/shop"), Direction::Import, import));
+    let direction = Direction::Import;
+    let import = StartTransfer { direction, name, index: Some(0), stop: true, role: None };
+    world.operate(mezzo_apps_core::OperationRequest::Transfer(id("/shop"), import)).unwrap();
     world.run(5.0);
 
-    world.records.retain(|key, _| key.contains("volume") || key.contains("transfer"));
+    world.records.retain(|key, _| key.contains("volume") || key.starts_with("operation:"));
     world.records
 }
 

@@ -288,10 +288,9 @@ impl Steps {
     }
 }
 
-/// Returns whether a task runs a step, or waits for the client of a move.
+/// Returns whether a task runs a step, or waits for a client.
 pub fn is_of_operation(task: &Task) -> bool {
-    task.env.contains_key(Step::VARIABLE)
-        || task.views.iter().any(|view| view.path.starts_with(Volume::PARENT))
+    task.id.starts_with("operation-")
 }
 
 fn failed(kind: ErrorKind) -> Outcome {

@@ -1,14 +1,19 @@
 //! Imports and exports of a project's volumes.
 
-use mezzo_apps_core::{Change, Command, Error, TransferError};
-use mezzo_apps_model::Direction::{self, Export, Import};
-use mezzo_apps_model::PathId;
+use mezzo_apps_core::{Change, Command, Error, OperationError, OperationRequest, TransferError};
 use mezzo_apps_model::api::VolumeState::{Contested, Kept, Replaced, Used};
-use mezzo_apps_model::api::{DeploymentState, StartTransfer};
+use mezzo_apps_model::api::{DeploymentState, RunCommand};
+use mezzo_apps_model::backup::Direction::{self, Export, Import};
+use mezzo_apps_model::backup::{OperationPhase, StartTransfer};
 use mezzo_proto::v1::TaskState;
+use mezzo_tests_scripted_master::Task;
 use serde_json::{Value, json};
 
-use crate::operations::{add_storage, back_up, latest_snapshot, succeed};
+use crate::operations::{
+    self, add_storage, await_failure, back_up, latest_snapshot, operation, run_until,
+    run_until_step, succeed,
+};
+use crate::steps::{Fault, Work};
 use crate::volumes::states;
 use crate::world::{World, app, id};
 
@@ -31,30 +36,46 @@ fn stopping() -> StartTransfer {
     StartTransfer { name: "data".to_owned(), stop: true, ..StartTransfer::default() }
 }
 
-fn start(world: &mut World, direction: Direction, request: StartTransfer) -> PathId {
-    world.checker.killed.push("shop_".to_owned());
-    world.checker.wiped.extend(["volume@", "import@"].map(str::to_owned));
-    let plan = world.try_change(Change::Transfer(id("/shop"), direction, request), false).unwrap();
-    world.run(20.0);
-    plan.apps.keys().next().unwrap().clone()
+fn request(direction: Direction, request: StartTransfer) -> OperationRequest {
+    OperationRequest::Transfer(id("/shop"), StartTransfer { direction, ..request })
 }
 
-fn refusal(world: &mut World, direction: Direction, request: StartTransfer) -> TransferError {
-    match world.try_change(Change::Transfer(id("/shop"), direction, request), false) {
-        Err(Error::Transfer(error)) => error,
+/// Returns the id of the operation.
+fn start(world: &mut World, direction: Direction, transfer: StartTransfer) -> String {
+    world.checker.killed.push("shop_".to_owned());
+    world.checker.wiped.extend(["volume@", "import@"].map(str::to_owned));
+    let id = operations::start(world, request(direction, transfer));
+    world.run(20.0);
+    id
+}
+
+fn refusal(world: &mut World, direction: Direction, transfer: StartTransfer) -> TransferError {
+    match world.operate(request(direction, transfer)) {
+        Err(Error::Operation(OperationError::Transfer(error))) => error,
         other => panic!("{other:?}"),
     }
 }
 
-fn finish(world: &mut World, job: &PathId) -> Result<(), Error> {
-    let outcome = world.execute(Command::FinishTransfer(job.clone()));
+fn finish(world: &mut World, id: &str) -> Result<(), Error> {
+    let outcome = world.execute(Command::ConfirmCopy(id.to_owned()));
     world.run(20.0);
     outcome
 }
 
+fn task(world: &World, id: &str) -> Task {
+    world.cluster.tasks[&operation(world, id).task.unwrap().task_id].clone()
+}
+
+/// Returns the agent and the volume of a transfer's task, in the form of [`World::views`].
+fn views(world: &World, id: &str) -> Vec<(usize, Vec<String>)> {
+    let task = task(world, id);
+    vec![(task.agent, vec![task.views[0].volume.clone()])]
+}
+
 fn journal_of_import(world: &World) -> Vec<&str> {
     let entries = world.scheduler.journal().after(0);
-    entries.filter_map(|entry| entry.summary.strip_prefix("import of the volume data ")).collect()
+    let texts = entries.filter_map(|entry| entry.summary.strip_prefix("import of data "));
+    texts.map(|text| text.split(':').next().unwrap()).filter(|verb| *verb != "cancelled").collect()
 }
 
 #[test]
@@ -65,14 +86,14 @@ fn export_stops_only_writers_and_only_on_request() {
     let error = refusal(&mut world, Export, StartTransfer { stop: false, ..stopping() });
     assert!(matches!(error, TransferError::InUse { app, .. } if app == id(DB)));
 
-    let job = start(&mut world, Export, stopping());
-    assert_eq!(world.views(job.as_str()), data);
-    assert_eq!(world.tasks(job.as_str(), |task| task.views[0].is_writable), [false]);
+    let transfer = start(&mut world, Export, stopping());
+    assert_eq!(views(&world, &transfer), data);
+    assert!(!task(&world, &transfer).views[0].is_writable);
     assert!(world.ids(DB).is_empty());
-    assert!(world.explain(DB).contains("an export has locked"), "{}", world.explain(DB));
-    assert!(matches!(refusal(&mut world, Import, stopping()), TransferError::Unavailable(_)));
+    assert!(world.explain(DB).contains("export has locked"), "{}", world.explain(DB));
+    assert!(operations::refusal(&mut world, request(Import, stopping())).contains("has locked"));
 
-    finish(&mut world, &job).unwrap();
+    finish(&mut world, &transfer).unwrap();
     assert_eq!((world.views(DB), world.ids(READER)), (data, reader));
 }
 
@@ -84,7 +105,7 @@ fn export_stops_no_task_of_an_app_that_has_given_up() {
     world.cluster.report(&world.ids(DB)[0], TaskState::TaskFailed);
     world.run(20.0);
 
-    let answer = world.try_change(Change::Transfer(id("/shop"), Export, stopping()), false);
+    let answer = world.operate(request(Export, stopping()));
 
     assert!(matches!(answer, Err(Error::GaveUp(app)) if app == id(DB)));
 }
@@ -112,26 +133,26 @@ fn export_interrupts_no_job() {
 fn import_keeps_its_lock_through_a_failover_and_keeps_the_former_data() {
     let mut world = shop();
     let old = world.views(DB);
-    let job = start(&mut world, Import, stopping());
-    let new = world.views(job.as_str());
+    let transfer = start(&mut world, Import, stopping());
+    let new = views(&world, &transfer);
     assert!(new != old && new[0].0 == old[0].0, "{new:?}");
 
     world.fail_over();
     world.run(30.0);
     assert!(world.ids(DB).is_empty() && world.ids(READER).is_empty());
 
-    finish(&mut world, &job).unwrap();
+    finish(&mut world, &transfer).unwrap();
     assert_eq!([&world.views(DB), &world.views(READER)], [&new; 2]);
     assert_eq!((states(&world), world.cluster.volumes().len()), (vec![Used, Replaced], 2));
-    assert_eq!(journal_of_import(&world), ["started", "completed"]);
+    assert_eq!(journal_of_import(&world), ["started", "succeeded"]);
 }
 
 #[test]
 fn snapshot_of_imported_data_is_not_chosen_because_apply_imports_by_itself() {
     let mut world = shop();
     add_storage(&mut world);
-    let job = start(&mut world, Import, stopping());
-    finish(&mut world, &job).unwrap();
+    let transfer = start(&mut world, Import, stopping());
+    finish(&mut world, &transfer).unwrap();
 
     succeed(&mut world, back_up());
 
@@ -140,24 +161,23 @@ fn snapshot_of_imported_data_is_not_chosen_because_apply_imports_by_itself() {
 
 #[test]
 fn import_that_ends_in_any_other_way_changes_nothing() {
-    let endings: [fn(&mut World, &PathId); 4] = [
+    let endings: [fn(&mut World, &str); 3] = [
         |world, _| world.run(60.0),
-        |world, job| _ = world.change(Change::RemoveApp(job.clone())),
-        |world, job| world.execute(Command::StopRuns(job.clone())).unwrap(),
-        |world, job| world.cluster.report(&world.ids(job.as_str())[0], TaskState::TaskFailed),
+        |world, id| world.execute(Command::CancelOperation(id.to_owned())).unwrap(),
+        |world, id| world.cluster.report(&task(world, id).id, TaskState::TaskFailed),
     ];
     for end in endings {
         let mut world = shop();
         let before = (world.views(DB), world.cluster.volumes());
-        let job = start(&mut world, Import, stopping());
+        let transfer = start(&mut world, Import, stopping());
 
-        end(&mut world, &job);
+        end(&mut world, &transfer);
         world.run(15.0);
         assert_eq!(world.views(DB), before.0);
-        assert!(finish(&mut world, &job).is_err());
+        assert!(finish(&mut world, &transfer).is_err());
         world.run(60.0);
         assert_eq!((world.views(DB), world.cluster.volumes()), before);
-        assert_eq!(journal_of_import(&world), ["started", "abandoned"]);
+        assert_eq!(journal_of_import(&world), ["started", "failed"]);
     }
 }
 
@@ -166,30 +186,27 @@ fn transfer_that_cannot_start_stops_no_task() {
     let mut world = World::running(1, &[user(DB, 1, json!({"size": 600}))]);
     let tasks = world.ids(DB);
 
-    let job = start(&mut world, Import, stopping());
-    assert!(finish(&mut world, &job).is_err());
+    let transfer = start(&mut world, Import, stopping());
+    assert!(await_failure(&mut world, &transfer).contains("no agent can take the new volumes"));
     assert_eq!(world.ids(DB), tasks);
 }
 
 #[test]
 fn copying_waits_for_the_end_of_the_writer() {
     let mut world = shop();
-    let plan = world.change(Change::Transfer(id("/shop"), Export, stopping()));
-    let job = plan.apps.keys().next().unwrap();
     world.checker.killed.push("shop_".to_owned());
-    while world.scheduler.awaited_by_transfer(job).is_err() {
-        assert!(world.step(world.cluster.now_ms + 20_000));
-    }
+    let transfer = operations::start(&mut world, request(Export, stopping()));
+    run_until(&mut world, |world| !operation(world, &transfer).stopped.is_empty());
 
-    assert_eq!(world.scheduler.awaited_by_transfer(job).unwrap(), [id(DB)].into());
-    assert!(finish(&mut world, job).is_err());
-    finish(&mut world, job).unwrap();
+    assert_eq!(operation(&world, &transfer).stopped, [id(DB)]);
+    assert!(finish(&mut world, &transfer).is_err());
+    finish(&mut world, &transfer).unwrap();
 }
 
 #[test]
 fn release_outlasts_its_deadline_during_a_transfer() {
     let mut world = shop();
-    let job = start(&mut world, Export, stopping());
+    let transfer = start(&mut world, Export, stopping());
     let mut update = user(DB, 1, json!({}));
     update["env"] = json!({"VERSION": "2"});
     update["mezzo"]["progressDeadline"] = json!(10);
@@ -197,7 +214,7 @@ fn release_outlasts_its_deadline_during_a_transfer() {
     world.run(30.0);
     assert!(world.ids(DB).is_empty());
 
-    finish(&mut world, &job).unwrap();
+    finish(&mut world, &transfer).unwrap();
     assert_eq!(world.state(&plan), DeploymentState::Succeeded);
 }
 
@@ -207,19 +224,19 @@ fn transfer_of_one_replica_leaves_the_other_replica_free() {
     let before = world.views(DB);
     assert!(matches!(refusal(&mut world, Export, stopping()), TransferError::NoIndex(_)));
 
-    let job = start(&mut world, Export, StartTransfer { index: Some(1), ..stopping() });
+    let transfer = start(&mut world, Export, StartTransfer { index: Some(1), ..stopping() });
     world.cluster.report(&world.ids(DB)[0], TaskState::TaskFailed);
     world.run(20.0);
-    assert_eq!([world.views(DB), world.views(job.as_str())].concat(), before);
+    assert_eq!([world.views(DB), views(&world, &transfer)].concat(), before);
 }
 
 #[test]
 fn import_creates_an_external_volume() {
     let mut world = World::new(2);
     assert!(matches!(refusal(&mut world, Export, stopping()), TransferError::NoVolume(_)));
-    let job = start(&mut world, Import, stopping());
-    let imported = world.views(job.as_str());
-    finish(&mut world, &job).unwrap();
+    let transfer = start(&mut world, Import, stopping());
+    let imported = views(&world, &transfer);
+    finish(&mut world, &transfer).unwrap();
     assert_eq!(states(&world), [Kept]);
 
     world.put(&[user(DB, 1, json!({"external": true}))]);
@@ -236,14 +253,13 @@ fn refuses_a_volume_whose_files_belong_to_users_of_the_machine() {
 }
 
 #[test]
-fn transfer_that_waits_for_a_lost_machine_names_the_remedy() {
+fn transfer_on_a_lost_machine_names_the_remedy() {
     for direction in [Import, Export] {
         let mut world = shop();
         world.cluster.set_unreachable(world.views(DB)[0].0, true);
         world.run(5.0);
 
-        let job = start(&mut world, direction, stopping());
-        let explanation = world.explain(job.as_str());
+        let explanation = refusal(&mut world, direction, stopping()).to_string();
         assert!(explanation.contains("`mezzo app replace /shop/db.0`"), "{explanation}");
     }
 }
@@ -257,9 +273,9 @@ fn import_after_a_replacement_does_not_wait_for_the_lost_machine() {
     world.execute(Command::Replace { app: id(DB), index: 0 }).unwrap();
     world.run(20.0);
 
-    let job = start(&mut world, Import, stopping());
-    let imported = world.views(job.as_str()).remove(0);
-    finish(&mut world, &job).unwrap();
+    let transfer = start(&mut world, Import, stopping());
+    let imported = views(&world, &transfer).remove(0);
+    finish(&mut world, &transfer).unwrap();
     assert!(world.views(DB).contains(&imported));
 }
 
@@ -272,4 +288,58 @@ fn import_that_a_restore_interrupts_does_not_become_the_data() {
     world.restore(&backup);
     world.run(60.0);
     assert_eq!(states(&world), [Contested]);
+}
+
+#[test]
+fn transfer_does_not_wait_for_the_backup_of_another_set() {
+    let mut other = user("/shop/other", 1, json!({}));
+    other["mezzo"]["volumes"][0]["name"] = json!("files");
+    let mut world = World::running(2, &[user(DB, 1, json!({})), other]);
+    add_storage(&mut world);
+    world.steps.faults.insert(Work::Upload, Fault::Hangs);
+    operations::start(&mut world, OperationRequest::BackUp(id("/shop/other"), Default::default()));
+    run_until_step(&mut world, Work::Upload);
+
+    let transfer = start(&mut world, Export, stopping());
+    finish(&mut world, &transfer).unwrap();
+
+    assert_eq!(operation(&world, &transfer).phase, OperationPhase::Succeeded);
+}
+
+#[test]
+fn simultaneous_imports_put_the_volumes_of_a_new_set_on_one_agent() {
+    let mut db = user(DB, 0, json!({}));
+    db["mezzo"]["volumes"].as_array_mut().unwrap().push(json!({"name": "logs", "path": "/logs"}));
+    let mut world = World::running(3, &[db]);
+
+    let transfers = ["data", "logs"].map(|name| {
+        let transfer = StartTransfer { name: name.to_owned(), ..stopping() };
+        operations::start(&mut world, request(Import, transfer))
+    });
+    world.run(20.0);
+
+    assert_eq!(task(&world, &transfers[0]).agent, task(&world, &transfers[1]).agent);
+    for transfer in transfers {
+        finish(&mut world, &transfer).unwrap();
+        assert_eq!(operation(&world, &transfer).phase, OperationPhase::Succeeded);
+    }
+}
+
+#[test]
+fn job_of_a_transfer_from_release_0_3_loses_its_volume() {
+    let mut world = shop();
+    let command = RunCommand { command: vec!["sleep".to_owned()], ..RunCommand::default() };
+    let job = world.change(Change::Run(id(DB), command)).apps.keys().next().unwrap().clone();
+    let prefix = format!("version:{job}");
+    let (_, record) = world.records.iter_mut().find(|(key, _)| key.starts_with(&prefix)).unwrap();
+    let mut version: Value = serde_json::from_slice(record).unwrap();
+    version[2]["mezzo"]["job"]["oneOff"]["transfer"] =
+        json!({"direction": "import", "index": null});
+    *record = version.to_string().into();
+    world.records.remove("framework:format");
+
+    world.fail_over();
+
+    assert!(world.scheduler.unreadable_records().is_empty());
+    assert!(!world.scheduler.catalog().app(&job).unwrap().has_mounts());
 }

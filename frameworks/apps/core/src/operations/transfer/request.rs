@@ -1,0 +1,218 @@
+//! The validation of a request to import or export a volume.
+
+use std::collections::BTreeSet;
+
+use mezzo_apps_model::backup::{DataSet, Direction, OperationKind, StartTransfer};
+use mezzo_apps_model::{App, Invalid, PathId, ProjectMount, VolumeKey, check_volume_name};
+use mezzo_types::validate_role;
+
+use super::TransferWork;
+use crate::operations::data::{Data, check_availability};
+use crate::operations::plan::PlannedOperation;
+use crate::operations::selector::Selector;
+use crate::operations::standstill::Standstill;
+use crate::operations::work::Work;
+use crate::operations::{OperationError, Operations, View};
+use crate::workload::Workload;
+use crate::{Error, Instance, VolumeId, successors};
+
+/// The reason why a transfer cannot begin.
+#[derive(Debug, thiserror::Error)]
+pub enum TransferError {
+    #[error("{project} has no volume {0}; `mezzo app volumes ls` lists the volumes", project = .0.project)]
+    NoVolume(VolumeKey),
+    #[error("the names of the project and of the volume {0} are too long together; shorten a name")]
+    LongName(VolumeKey),
+    #[error("each replica has its own volume {0}; choose a replica with --index")]
+    NoIndex(String),
+    #[error("all replicas share the volume {0}; leave out --index")]
+    Shared(String),
+    #[error("{app} is using the volume {key}; --stop stops it until the {kind} ends")]
+    InUse { key: VolumeKey, app: PathId, kind: OperationKind },
+    #[error(
+        "{app} is privileged or has no image, so the files of its volume {key} belong to users \
+         of the agent's machine; run tar with `mezzo app exec {app}` instead"
+    )]
+    HostOwners { key: VolumeKey, app: PathId },
+    #[error(
+        "the volume {key} still belongs to {app}, a service of Mezzo 0.2; first apply its Compose \
+         file, which passes the volume to the project"
+    )]
+    NotCarriedOver { key: VolumeKey, app: PathId },
+    #[error(
+        "the export must stop {app}, whose task is from Mezzo 0.2 and has the only copy of the \
+         files in {path}; run tar with `mezzo app exec {app}` instead, or give up these files \
+         with `mezzo app restart {app}`"
+    )]
+    OnlyCopy { app: PathId, path: String },
+    #[error(
+        "the job {job} is writing to the volume {key}, and must not be interrupted; wait for its \
+         end, or run `mezzo job stop {job}`"
+    )]
+    JobRunning { key: VolumeKey, job: PathId },
+    #[error(
+        "{host}, which has the volumes, does not answer; start its agent again, or if that machine \
+         is lost, give up their data with `mezzo app replace {app}.{index}`"
+    )]
+    SilentHome { host: String, app: PathId, index: u32 },
+}
+
+impl From<TransferError> for Error {
+    fn from(error: TransferError) -> Error {
+        Error::Operation(error.into())
+    }
+}
+
+type AppMount<'a> = (&'a App, &'a ProjectMount);
+
+pub(in crate::operations) fn plan_transfer(
+    project: PathId,
+    request: StartTransfer,
+    operations: &Operations,
+    view: View,
+) -> Result<PlannedOperation, Error> {
+    let StartTransfer { direction, name, index, role, stop } = request;
+    check_volume_name(&name).map_err(|rule| Invalid::at("/name", rule))?;
+    let mut key = VolumeKey { project, name, index };
+    let mounts = mounts_of(&key, view);
+    key.index = choose_index(&key, &mounts, view)?;
+
+    let current = view.cx.volumes.current(&key);
+    let (role, fixed_mb) = match (current, mounts.first()) {
+        (Some(volume), _) => (&volume.role, volume.fixed_mb),
+        (None, Some((app, mount))) => (&app.role, mount.size),
+        (None, None) => (role.as_ref().unwrap_or(&view.cx.config.default_role), None),
+    };
+    validate_role(role).map_err(OperationError::from)?;
+    let work = TransferWork {
+        direction,
+        key: key.clone(),
+        fixed_mb,
+        current: current.map(|volume| (volume.id.clone(), volume.agent.clone())),
+        destination: None,
+        standstill: Standstill::default(),
+        stopped: BTreeSet::new(),
+        downtime: None,
+    };
+
+    let selector = work.selector();
+    check_availability(&selector, view)?;
+    if let Some(other) = operations.working_on(&selector).next() {
+        return Err(OperationError::Busy { kind: other.kind(), id: other.id().to_owned() }.into());
+    }
+    check_users(&key, &mounts, view)?;
+    check_volume(&work, &selector, view)?;
+
+    let obstacles = selector.obstacles(work.kind(), view);
+    if direction == Direction::Export {
+        check_interruption(&key, &obstacles, view)?;
+    }
+    if !stop && let Some(user) = obstacles.first() {
+        return Err(
+            TransferError::InUse { key, app: user.id.app.clone(), kind: work.kind() }.into()
+        );
+    }
+
+    let apps = BTreeSet::from_iter(mounts.iter().map(|(app, _)| app.id.clone()));
+    let set = DataSet {
+        owner: key.project.clone(),
+        of_project: true,
+        role: role.clone(),
+        volumes: vec![key.to_string()],
+        apps: apps.into_iter().collect(),
+    };
+    let stopped = obstacles.iter().map(|user| user.id.app.clone()).collect();
+    Ok(PlannedOperation { set, work: Work::Transfer(work), joins: None, stopped })
+}
+
+/// Returns the definitions that mount the name of `key`, with any index.
+fn mounts_of<'a>(key: &VolumeKey, view: View<'a>) -> Vec<AppMount<'a>> {
+    let defined = view.workloads.within(&key.project).filter(|workload| !workload.is_removed());
+    let apps = defined.map(|workload| &**workload.app());
+    let members = apps.filter(|app| app.volume_project() == key.project);
+    let mounts = members.flat_map(|app| app.mounts().iter().map(move |mount| (app, mount)));
+    mounts.filter(|(_, mount)| mount.name == key.name).collect()
+}
+
+/// Checks the requested index. The only replica needs none.
+fn choose_index(
+    key: &VolumeKey,
+    mounts: &[AppMount],
+    view: View,
+) -> Result<Option<u32>, TransferError> {
+    let of_project = view.cx.volumes.of_project(&key.project);
+    let existing = of_project.filter(|volume| volume.key.name == key.name && volume.claims_name());
+    let mut known = BTreeSet::from_iter(existing.map(|volume| volume.key.index));
+    for (app, mount) in mounts {
+        let last = app.instances.saturating_sub(1);
+        known.extend([0, last].map(|index| app.volume_key(mount, index).index));
+    }
+
+    match (key.index, &Vec::from_iter(known)[..]) {
+        (Some(_), [None]) => Err(TransferError::Shared(key.name.clone())),
+        (None, [Some(only)]) => Ok(Some(*only)),
+        (None, [Some(_), ..]) => Err(TransferError::NoIndex(key.name.clone())),
+        (index, _) => Ok(index),
+    }
+}
+
+/// Checks that the task would see the same files and owners as the users of the name.
+fn check_users(key: &VolumeKey, mounts: &[AppMount], view: View) -> Result<(), TransferError> {
+    for app in view.workloads.within(&key.project).map(Workload::app) {
+        let has_volume = app.persistent_volumes().any(|(name, _)| *name == key.name);
+        if has_volume && app.predates_mounts() && app.volume_project() == key.project {
+            return Err(TransferError::NotCarriedOver { key: key.clone(), app: app.id.clone() });
+        }
+    }
+
+    match mounts.iter().find(|(app, _)| !app.has_user_namespace()) {
+        Some((app, _)) => Err(TransferError::HostOwners { key: key.clone(), app: app.id.clone() }),
+        None => Ok(()),
+    }
+}
+
+/// Checks that the volume can be read, or that a new volume can join its set.
+fn check_volume(work: &TransferWork, selector: &Selector, view: View) -> Result<(), Error> {
+    let TransferWork { key, .. } = work;
+    match (work.direction, &work.current) {
+        (Direction::Export, None) => return Err(TransferError::NoVolume(key.clone()).into()),
+        (Direction::Export, Some((id, _))) if successors::may_exist(id, view.cx) => {
+            let wait = successors::wait(key.clone(), [id]);
+            return Err(OperationError::Unavailable(wait.to_string()).into());
+        }
+        (Direction::Import, _) if !VolumeId::fits(key) => {
+            return Err(TransferError::LongName(key.clone()).into());
+        }
+        (Direction::Import, _) if !view.cx.volumes.has_room_for(&key.project, 1) => {
+            return Err(OperationError::ProjectFull(key.project.clone()).into());
+        }
+        _ => {}
+    }
+
+    let data = Data::of(selector, view);
+    let Some(home) = data.silent_home(selector, view) else { return Ok(()) };
+    let host = home.name().to_owned();
+    Err(match data.members.iter().find(|(app, _)| app.mezzo.job.is_none()) {
+        Some((app, index)) => {
+            TransferError::SilentHome { host, app: app.id.clone(), index: *index }.into()
+        }
+        None => OperationError::SilentSource(host).into(),
+    })
+}
+
+/// Checks that the writers of a volume lose nothing by their stop, and would start again.
+fn check_interruption(key: &VolumeKey, writers: &[&Instance], view: View) -> Result<(), Error> {
+    for Instance { app, task, .. } in writers {
+        // The container of a task from Mezzo 0.2 has the files of its anonymous volumes.
+        if task.predates_mounts
+            && let Some(mount) = app.mounts().iter().find(|mount| mount.is_anonymous_in(&app.id))
+        {
+            let path = mount.path.clone();
+            return Err(TransferError::OnlyCopy { app: app.id.clone(), path }.into());
+        }
+        if app.mezzo.job.is_some() {
+            return Err(TransferError::JobRunning { key: key.clone(), job: app.id.clone() }.into());
+        }
+    }
+    view.workloads.check_restartable(writers.iter().copied())
+}
