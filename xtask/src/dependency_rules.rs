@@ -57,6 +57,7 @@ const PURE: &[&str] = &[
     "mezzo-agent-core",
     "mezzo-apps-model",
     "mezzo-apps-notifications",
+    "mezzo-apps-volumes",
     "mezzo-router-protocol",
     "mezzo-services-core",
 ];

@@ -14,6 +14,8 @@ pub enum Bug {
     ForgetsVolumesOfLostAgents,
     /// Deletes a project's volume when no definition mounts it any more.
     DeletesUnmountedVolumes,
+    /// Grants a launch on a volume whose place another volume may have taken.
+    GrantsDoubtfulVolumes,
     /// Gives a set its new volumes while its tasks still run on the old volumes.
     SwitchesWithoutStop,
     /// Starts a set again after the last pass of a move, as after that of a backup.

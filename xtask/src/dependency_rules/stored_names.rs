@@ -14,8 +14,9 @@ use crate::cargo;
 /// Each line has a file, a type, and the stored names of that type.
 const LIST: &str = "tests/conformance/records/names.txt";
 /// Git's patterns for the checked files. The manual defines the names of APIs and of packages.
-const FILES: [&str; 9] = [
+const FILES: [&str; 10] = [
     "frameworks/*/core/src/*.rs",
+    "frameworks/apps/volumes/src/*.rs",
     "frameworks/instances/src/*.rs",
     "frameworks/journal/src/*.rs",
     "frameworks/toolkit/src/*.rs",

@@ -4,6 +4,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use mezzo_apps_model::{App, PathId, Timestamp};
+use mezzo_apps_volumes::{Grants, VolumeFacts, Volumes};
 use mezzo_instances::{Recovery, Reservation};
 use mezzo_journal::{Journal, Outages};
 use mezzo_limits::{Budget, Excess};
@@ -14,12 +15,9 @@ use mezzo_types::{AgentId, IdSource, Now, ProblemKind};
 
 use crate::agents::Agents;
 use crate::built_images::{BuiltImages, Doubt};
-use crate::census::Census;
-use crate::kept_volumes::KeptVolumes;
 use crate::last_restore::LastRestore;
 use crate::missing_agents::MissingAgents;
 use crate::peerings::Peerings;
-use crate::project_volumes::ProjectVolumes;
 use crate::quota::QuotaReading;
 use crate::reservation_id::ReservationId;
 use crate::retired_reservations::RetiredReservations;
@@ -27,7 +25,6 @@ use crate::rooms::Rooms;
 use crate::store::Store;
 use crate::timers::{Timer, Timers};
 use crate::volume_growth::VolumeGrowth;
-use crate::volume_history::VolumeHistories;
 use crate::volume_writers::VolumeWriters;
 use crate::{Config, Effect, Event, InstanceId, VolumeId};
 
@@ -53,16 +50,11 @@ pub(crate) struct Context {
     /// True if the master has reported that it waits for no agent.
     pub has_all_agents: bool,
     pub last_restore: LastRestore,
-    pub kept: KeptVolumes,
     pub retired: RetiredReservations,
-    pub volumes: ProjectVolumes,
-    pub histories: VolumeHistories,
+    pub volumes: Volumes,
     pub images: BuiltImages,
-    /// The apps and indexes of the instances whose persistent volumes an operation has locked.
-    pub locked_instances: BTreeSet<(PathId, u32)>,
     pub growth: VolumeGrowth,
     pub rooms: Rooms,
-    pub census: Census,
     pub ports: PortRotation,
     pub missing_agents: MissingAgents,
     pub writers: VolumeWriters,
@@ -111,14 +103,10 @@ impl Context {
             engine,
             has_all_agents: false,
             last_restore: LastRestore::default(),
-            kept: KeptVolumes::default(),
             retired: RetiredReservations::default(),
-            volumes: ProjectVolumes::default(),
-            histories: VolumeHistories::default(),
-            locked_instances: BTreeSet::new(),
+            volumes: Volumes::default(),
             growth: VolumeGrowth::default(),
             rooms: Rooms::default(),
-            census: Census::default(),
             network: None,
             ports: PortRotation::default(),
             missing_agents: MissingAgents::default(),
@@ -155,10 +143,10 @@ impl Context {
         self.engine.is_subscribed()
     }
 
-    /// Returns whether an operation keeps an instance of `app` from starting.
-    pub fn locks_out(&self, app: &App) -> bool {
-        let indexes = (app.id.clone(), 0)..=(app.id.clone(), u32::MAX);
-        self.volumes.locks_out(app) || self.locked_instances.range(indexes).next().is_some()
+    /// Returns the source of the grants that each use of volumes needs.
+    pub fn grants(&self) -> Grants<'_> {
+        let open_restore = self.last_restore.open_since();
+        self.volumes.grants(VolumeFacts { holds: &self.engine.holds, open_restore })
     }
 
     /// Returns whether an agent is draining or shutting down.
@@ -289,6 +277,7 @@ impl Context {
     /// Returns the writes first, then the endpoints, so that both precede the launches and kills
     /// that depend on them.
     pub fn poll_effect(&mut self) -> Option<Effect> {
+        self.store.put_volumes(&mut self.volumes);
         self.store.put_journal(&mut self.journal);
         if let Some(batch) = self.store.poll_batch() {
             return Some(Effect::Persist(batch));

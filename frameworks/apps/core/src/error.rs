@@ -7,7 +7,7 @@ use mezzo_limits::Excess;
 use mezzo_toolkit::master_limits::{ROLE_LIST_BYTES_MAX, ROLES_MAX, SizeError};
 use mezzo_types::TaskId;
 
-use crate::{DeploymentId, DomainError, ImageError, InstanceId, OperationError, VolumeId};
+use crate::{DeploymentId, DomainError, ImageError, InstanceId, OperationError, VolumeRefusal};
 
 /// The reason why a request was refused. The request changed nothing.
 #[derive(Debug, thiserror::Error)]
@@ -69,7 +69,9 @@ pub enum Error {
     #[error(transparent)]
     Domain(#[from] DomainError),
     #[error(transparent)]
-    Volume(#[from] VolumeError),
+    Volume(VolumeRefusal),
+    #[error(transparent)]
+    Choice(#[from] ChoiceError),
     #[error(transparent)]
     Image(#[from] ImageError),
     #[error(transparent)]
@@ -127,27 +129,24 @@ pub enum Error {
     TooManyRoles(String),
 }
 
-/// The reason why a volume cannot be deleted or chosen.
+impl From<VolumeRefusal> for Error {
+    fn from(refusal: VolumeRefusal) -> Error {
+        match refusal {
+            VolumeRefusal::Held(app) => Error::Held(app),
+            other => Error::Volume(other),
+        }
+    }
+}
+
+/// The reason why the apps could not start on a volume that a user has chosen.
 #[derive(Debug, thiserror::Error)]
-pub enum VolumeError {
-    #[error("the volume {} does not exist; `mezzo app volumes ls` lists the volumes", .0.short())]
-    Unknown(VolumeId),
-    #[error(
-        "the volume {key} cannot be deleted while {user} mounts it; remove the mount or the app first"
-    )]
-    Mounted { key: VolumeKey, user: PathId },
-    #[error(
-        "that volume of {0} is neither replaced nor contested; `mezzo app volumes ls` lists the states"
-    )]
-    NoCandidate(VolumeKey),
+pub enum ChoiceError {
     #[error(
         "no definition of {project} can use that volume of {0}; first apply a definition with the role \
          and the names of its volumes",
         project = .0.project
     )]
     Unusable(VolumeKey),
-    #[error("the current volume {0} belongs to another role; only that role can give it up")]
-    OtherRole(VolumeKey),
     #[error(
         "the users of {key} could not start, because {host} is drained; first run \
          `mezzo reactivate {host}`"
@@ -158,8 +157,6 @@ pub enum VolumeError {
          join again with its disk, or get the data with `mezzo app restore`"
     )]
     Departed { key: VolumeKey, host: String },
-    #[error("the name {0} can have only one volume; give only one of its IDs")]
-    ChosenTwice(VolumeKey),
     #[error(
         "the users of {key} could not start, because they also need {others} on {host}; add the \
          IDs of the volumes there, which `mezzo app volumes ls` shows"

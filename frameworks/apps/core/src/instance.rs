@@ -6,6 +6,7 @@ mod task;
 use std::sync::Arc;
 
 use mezzo_apps_model::{App, PodResources, Timestamp, UnreachableStrategy, VolumeAccess};
+use mezzo_apps_volumes::{FormerInstance, InstanceDisks, InstanceVolumes, VolumeCreation};
 use mezzo_instances::has_ended;
 use mezzo_proto::v1::task_status::Source;
 use mezzo_proto::v1::{TaskState, TaskStatus};
@@ -39,11 +40,11 @@ pub struct Instance {
     pub agent: Arc<AgentProfile>,
     /// Persistence ids, in the order of the definition.
     pub volumes: Vec<String>,
-    /// The volumes as they exist. A volume is larger than its definition after a rollback.
+    /// The volumes among the resources of the task. A volume is larger than its definition after
+    /// a rollback.
     pub(crate) disks: Vec<OwnedVolume>,
     pub goal: Goal,
     pub task: Task,
-    pub(crate) volume_state: VolumeCreation,
     /// Among an app's instances with volumes, a higher number stops later and resumes earlier. A
     /// new instance has 0.
     pub(crate) precedence: u64,
@@ -75,7 +76,8 @@ pub struct Instance {
     pub(crate) place: Option<Arc<AgentProfile>>,
 }
 
-/// The future of an instance after the end of its task.
+/// The future of an instance after the end of its task. Only their records decide the fate of its
+/// volumes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Goal {
     /// The instance gets a new task, unless another instance has taken over its index.
@@ -102,27 +104,14 @@ impl Goal {
     }
 }
 
-/// The knowledge about a resident instance's volumes, which are created in the same ACCEPT as its
-/// first task.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) enum VolumeCreation {
-    /// The ACCEPT may have been lost.
-    Requested,
-    /// The reservation exists, but the agent may have failed to create a volume.
-    Reserved,
-    /// A task has run, so a missing volume must not be replaced with an empty volume.
-    Used,
-}
-
-impl VolumeCreation {
-    pub fn implied_by(state: TaskState) -> VolumeCreation {
-        match state {
-            TaskState::TaskRunning | TaskState::TaskFinished => VolumeCreation::Used,
-            TaskState::TaskStarting | TaskState::TaskFailed | TaskState::TaskKilled => {
-                VolumeCreation::Reserved
-            }
-            _ => VolumeCreation::Requested,
+/// Returns what the state of a task shows about its volumes.
+pub(crate) fn creation_after(state: TaskState) -> VolumeCreation {
+    match state {
+        TaskState::TaskRunning | TaskState::TaskFinished => VolumeCreation::Used,
+        TaskState::TaskStarting | TaskState::TaskFailed | TaskState::TaskKilled => {
+            VolumeCreation::Created
         }
+        _ => VolumeCreation::Requested,
     }
 }
 
@@ -149,6 +138,52 @@ pub(crate) enum Phase {
 }
 
 impl Instance {
+    /// Returns an instance of `app` that waits for an offer with the volumes of a former instance.
+    pub(crate) fn returning_to(volumes: &InstanceVolumes, app: &Arc<App>) -> Instance {
+        let own = InstanceDisks {
+            instance: volumes.instance(),
+            index: volumes.index(),
+            role: &app.role,
+            agent: volumes.first().agent(),
+            disks: &volumes.disks(),
+        };
+        Instance::stopped(own, volumes.former(), app)
+    }
+
+    /// Returns an instance of `app` whose last task has ended.
+    pub(crate) fn stopped(own: InstanceDisks, former: FormerInstance, app: &Arc<App>) -> Instance {
+        let id = own.instance.clone();
+        Instance {
+            volumes: own.disks.iter().map(|disk| disk.persistence_id(&id.to_string())).collect(),
+            id,
+            index: own.index,
+            run: None,
+            app: app.clone(),
+            agent: Arc::new(own.agent.clone()),
+            disks: own.disks.to_vec(),
+            goal: Goal::Running,
+            task: Task {
+                incarnation: former.incarnation,
+                state: TaskState::TaskKilled,
+                stopping: true,
+                ..Task::default()
+            },
+            precedence: former.precedence,
+            is_foreign: false,
+            found_size: None,
+            has_surplus: false,
+            has_room_for: None,
+            follows_failure: false,
+            confirmed: true,
+            evacuating: false,
+            out_of_touch_since: None,
+            suspicion: None,
+            is_past_spare_delay: false,
+            is_spare: false,
+            place: None,
+        }
+    }
+
     /// Returns the id of the latest task. In a pod, that is the task that best explains the
     /// instance's state.
     pub fn task_id(&self) -> TaskId {
@@ -490,6 +525,18 @@ impl Instance {
         !self.volumes.is_empty()
     }
 
+    /// Describes the persistent volumes for their records.
+    pub(crate) fn own_disks(&self) -> InstanceDisks<'_> {
+        let disks = if self.is_resident() { &self.disks[..] } else { &[] };
+        let Instance { id, index, app, agent, .. } = self;
+        InstanceDisks { instance: id, index: *index, role: &app.role, agent, disks }
+    }
+
+    /// Returns whether the master has reported a task that has not ended.
+    pub(crate) fn has_confirmed_task(&self) -> bool {
+        self.confirmed && !self.is_idle()
+    }
+
     /// Returns whether the instance has persistent volumes that no user has given up.
     pub(crate) fn claims_volumes(&self) -> bool {
         self.is_resident() && self.goal <= Goal::Kept
@@ -506,7 +553,6 @@ impl Instance {
             disks: self.disks.clone(),
             goal: self.goal,
             task: self.task.clone(),
-            volume_state: self.volume_state,
             precedence: self.precedence,
             has_surplus: self.has_surplus,
             is_foreign: self.is_foreign,
@@ -531,7 +577,6 @@ pub(crate) struct InstanceRecord {
     disks: Vec<OwnedVolume>,
     goal: Goal,
     task: Task,
-    volume_state: VolumeCreation,
     #[serde(default)]
     precedence: u64,
     #[serde(default)]
@@ -574,7 +619,6 @@ impl InstanceRecord {
             volumes: self.volumes,
             goal: self.goal,
             task: self.task,
-            volume_state: self.volume_state,
             precedence: self.precedence,
             follows_failure: false,
             confirmed: false,

@@ -180,13 +180,11 @@ pub enum Command {
     Replace { app: PathId, index: u32 },
     /// Destroys the kept volumes of an app, except for contested volumes.
     DeleteKeptVolumes(PathId),
-    /// Destroys volumes of projects that no app mounts.
+    /// Destroys volumes that no app needs.
     DeleteVolumes(Vec<VolumeId>),
-    /// Makes rival or replaced volumes current, keeps the other volumes of their names, and
-    /// restarts the tasks that mount the names. Only a fresh listing shows which agents are gone.
+    /// Makes contested, replaced or kept volumes current, keeps the other volumes of their names,
+    /// and restarts the tasks that have the names. Only a fresh listing shows which agents are gone.
     KeepVolumes(Vec<VolumeId>, Arc<Listing>),
-    /// Does the same with the contested or kept persistent volumes of these instances.
-    KeepPersistentVolumes(BTreeSet<InstanceId>, Arc<Listing>),
     /// Ends the hold of an app. A deployment then replaces the instances that the records lacked.
     Adopt(PathId),
     /// Ends the hold of an app that has no definition: kills its tasks, and keeps its volumes.

@@ -64,6 +64,11 @@ impl LastRestore {
         self.record.as_ref().is_some_and(|record| record.lacks_agents)
     }
 
+    /// Returns the time of the restore while it [lacks agents](Self::lacks_agents).
+    pub fn open_since(&self) -> Option<Timestamp> {
+        self.time().filter(|_| self.lacks_agents())
+    }
+
     /// Notes that the volumes of all agents have been seen.
     pub fn note_all_agents(&mut self, store: &mut Store) {
         if let Some(record) = &mut self.record

@@ -2,8 +2,8 @@
 //!
 //! The shell [restores](Scheduler::restore) a [`Scheduler`] from the stored records, passes it
 //! [`Input`]s, [`Change`]s and [`Command`]s, and carries out its [`Effect`]s. The scheduler leaves
-//! kills, holds, reservations and demands to the [engine](mezzo_instances), and connects these
-//! parts:
+//! kills, holds, reservations and demands to the [engine](mezzo_instances), and the fate of data
+//! to [`Volumes`](mezzo_apps_volumes::Volumes). It connects these parts:
 //!
 //! | Part | State |
 //! |---|---|
@@ -24,20 +24,15 @@
 //! | `missing_agents` | Agents whose return ends an outage |
 //! | `peerings` | The running releases that have segments; keeps them connected with new tasks |
 //! | `volume_growth` | The use of the projects' volumes; chooses their sizes |
-//! | `project_volumes` | The volumes of each project, with their agents |
-//! | `sets` | The apps that mount those volumes; places, creates and deletes the volumes |
+//! | `sets` | The apps that mount the volumes of projects; places, creates and deletes the volumes |
 //! | `seeds` | None; chooses the images that fill a new volume |
 //! | `rooms` | The CPUs and the memory that each project reserves beside its volumes |
 //! | `operations` | Backups, restores, moves, imports and exports, with their tasks; the schedules, and the storage of each role |
-//! | `volume_history` | The last backup of each volume, and the origin of its data |
 //! | `built_images` | The images that the cluster has built, the apps that need them, and the agents that keep them |
-//! | `census` | The unknown tasks that may use those volumes after a restore |
-//! | `volume_grant` | None; decides whether a task may start on its volumes |
+//! | `volume_requests` | None; carries out the requests to choose, replace and delete volumes |
+//! | `volume_list` | None; describes the volumes for users |
 //! | `volume_writers` | Instances by the external volumes to which they write |
 //! | `volume_deletions` | None; stores the engine's requests to delete volumes |
-//! | `kept_volumes` | Volumes that wait for their app to return |
-//! | `contest` | None; finds the indexes between whose persistent volumes a user must choose |
-//! | `successors` | None; keeps tasks away from volumes that a missing agent may have replaced |
 //! | `retired_reservations` | Kept volumes whose reservations must still give up CPUs and memory |
 //! | `last_restore` | The marker of the instances that are newer than the last restore |
 //! | `store` | Changed records, and the stored bytes of each `tenant` |
@@ -46,12 +41,9 @@ mod agents;
 mod autoscaler;
 mod built_images;
 mod catalog;
-mod census;
 mod chronicle;
 mod config;
-mod contest;
 mod context;
-mod data_loss;
 mod deployments;
 mod error;
 mod event;
@@ -61,7 +53,6 @@ mod index;
 mod inspection;
 mod instance;
 mod io;
-mod kept_volumes;
 mod last_restore;
 mod migrations;
 mod missing_agents;
@@ -69,7 +60,6 @@ mod offer;
 mod operations;
 mod peerings;
 mod plan;
-mod project_volumes;
 mod projects;
 mod queue;
 mod quota;
@@ -82,14 +72,13 @@ mod seeds;
 mod sets;
 mod store;
 mod stray_instance;
-mod successors;
 mod tenant;
 mod timers;
 mod trial;
 mod volume_deletions;
-mod volume_grant;
 mod volume_growth;
-mod volume_history;
+mod volume_list;
+mod volume_requests;
 mod volume_writers;
 mod workload;
 mod workloads;
@@ -102,7 +91,7 @@ pub use catalog::{Catalog, Claim, DomainError, Group, GroupSettings};
 pub use config::Config;
 pub use deployments::RunningDeployment;
 pub use error::{
-    AdoptionMisfit, Error, Immovable, Irreplaceable, RestoreError, Violation, VolumeError,
+    AdoptionMisfit, ChoiceError, Error, Immovable, Irreplaceable, RestoreError, Violation,
 };
 pub use event::Event;
 pub use impact::harms_of_removing_secret;
@@ -110,13 +99,13 @@ pub use instance::{ContainerTask, Goal, Health, Instance, InstanceId, Task};
 pub use io::{
     Batch, Change, Command, Effect, Examination, Input, LaunchCheck, Pull, StopAnswer, StopCheck,
 };
+pub use mezzo_apps_volumes::{InvalidVolumeId, VolumeId, VolumePhase, VolumeRecord, VolumeRefusal};
 pub use mezzo_toolkit::{AgentProfile, WaitingTask};
 pub use operations::{OperationError, OperationPlan, OperationRequest, TransferError};
 pub use plan::{
     Action, ActionKind, DeploymentId, FoundImage, FoundImages, FoundSecrets, GroupTransition,
     ImageQuery, ImageQuestion, Plan, SecretQuery, Transition,
 };
-pub use project_volumes::{InvalidVolumeId, ProjectVolume, VolumeId, VolumeStanding};
 pub use queue::{OfferStatistics, QueueEntry, UnusedOffer};
 pub use quota::{QuotaUsage, Quotas};
 pub use request::{Request, Source};

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mezzo_apps_model::{App, PathId};
+use mezzo_apps_volumes::FoundVolume;
 use mezzo_proto::v1;
 use mezzo_toolkit::{AgentProfile, Allocation, Demand, ListedAgent, Mismatch, OfferPool, Owner};
 use mezzo_types::{Resources, Scalar};
@@ -12,7 +13,7 @@ use mezzo_types::{Resources, Scalar};
 use crate::context::Context;
 use crate::reservation_id::ReservationId;
 use crate::rooms::RoomId;
-use crate::{InstanceId, ProjectVolume, VolumeId, calls, volume_deletions};
+use crate::{InstanceId, VolumeId, VolumeRecord, calls, volume_deletions};
 
 /// Limits that keep an ACCEPT within the master's limits. The rest of a full offer is offered again
 /// at once.
@@ -59,8 +60,13 @@ impl Offer {
             volume_deletions::save(&id, cx);
         }
         let reservations = cx.engine.destroy_volumes(cx.now, &mut pool);
-        let volumes =
-            cx.volumes.observe(pool.agent(), pool.remaining().iter(), &cx.engine, &mut cx.store);
+
+        // Only an inventory tells whether the volumes of an unknown instance matter.
+        let found = found_volumes(pool.remaining().iter(), cx);
+        cx.volumes.observe(pool.agent(), &found, |id| {
+            id.key().is_some() && cx.engine.deletion(&id.into()).is_none()
+        });
+        let volumes = found.into_iter().map(|volume| volume.id).collect();
 
         let mut owners = Vec::new();
         let mut gang_owner = None;
@@ -287,11 +293,11 @@ impl Offer {
 
     pub fn create_volume(
         &mut self,
-        volume: &ProjectVolume,
+        volume: &VolumeRecord,
         cx: &Context,
     ) -> Result<(), Vec<Mismatch>> {
-        let reservation = cx.volume_reservation(&volume.id);
-        self.change_reservation(|pool| reservation.create(pool, &volume.demand(volume.size_mb)))?;
+        let reservation = cx.volume_reservation(volume.id());
+        self.change_reservation(|pool| reservation.create(pool, &volume.demand(volume.size_mb())))?;
         Ok(())
     }
 
@@ -373,4 +379,18 @@ pub(crate) fn answer_all(mut offers: Vec<Offer>, cx: &mut Context) {
     for offer in offers {
         offer.answer(cx);
     }
+}
+
+/// Returns the scheduler's volumes among the resources of an agent.
+pub(crate) fn found_volumes<'a>(
+    resources: impl Iterator<Item = &'a mezzo_types::Resource>,
+    cx: &Context,
+) -> Vec<FoundVolume> {
+    let found = resources.filter_map(|resource| {
+        let disk = cx.engine.own_volume(resource)?;
+        let id = resource.persistence_id()?.parse().ok()?;
+        let role = resource.reservation_role().unwrap_or_default().to_owned();
+        Some(FoundVolume { id, role, disk })
+    });
+    found.collect()
 }

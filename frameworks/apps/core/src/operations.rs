@@ -26,7 +26,7 @@ mod plan;
 mod restoration;
 mod saved_definitions;
 mod schedules;
-mod selector;
+mod selection;
 mod set_work;
 mod standstill;
 mod step_run;
@@ -46,19 +46,19 @@ use mezzo_apps_model::backup::{
     self, DataSet, OperationKind, OperationPhase, RoleStorage, SetBackups,
 };
 use mezzo_apps_model::{App, PathId, Timestamp};
+use mezzo_apps_volumes::Selector;
 use mezzo_backups::Kind;
 use mezzo_instances::Standing;
 use mezzo_proto::v1::TaskStatus;
 use mezzo_types::AgentId;
 
-use self::data::{Data, check_availability, doubt};
+use self::data::{Data, check_availability, check_certainty};
 pub use self::error::OperationError;
 use self::operation::RunningOperation;
 pub(crate) use self::parts::{Parts, View};
 pub use self::plan::{OperationPlan, OperationRequest};
 use self::plan::{PlannedOperation, Planner, settings_of};
 use self::schedules::{BackupRecord, Schedules};
-use self::selector::Selector;
 use self::set_work::{Purpose, SetWork};
 use self::storages::Storages;
 pub use self::transfer::TransferError;
@@ -303,7 +303,7 @@ impl Operations {
             self.review_operations(&owner, parts);
             self.drop_ended(&owner, parts.cx);
         } else if let Some(owner) = self.schedules.pop_due(parts.cx) {
-            for selector in Selector::of_owner(&owner, parts.view()) {
+            for selector in selection::of_owner(&owner, parts.view()) {
                 self.follow_schedule(selector, parts);
             }
             self.schedules.end_review(&owner);
@@ -377,13 +377,12 @@ impl Operations {
     /// passing reason, the next review tries again.
     fn follow_schedule(&mut self, selector: Selector, parts: &mut Parts) {
         let data = Data::presumed(&selector, parts.view());
-        self.schedules.note_set(selector.owner(), &data, parts.cx);
-        let Some(policy) = self.schedules.policy(&data, parts.cx) else { return };
+        self.schedules.note_set(&selector.owner, &data, parts.cx);
+        let Some(policy) = self.schedules.policy(&data) else { return };
 
         let view = parts.view();
         let time = view.cx.time();
-        if BackupRecord::of(&data, time, view.cx).next_time(&policy).is_none_or(|next| next > time)
-        {
+        if BackupRecord::of(&data, time).next_time(&policy).is_none_or(|next| next > time) {
             return;
         }
 
@@ -446,7 +445,7 @@ impl Operations {
 
     /// Describes the backups of the sets of the app `id`, or of all sets in the group `id`.
     pub fn set_backups(&self, id: &PathId, time: Timestamp, view: View) -> Vec<SetBackups> {
-        let selectors = Selector::within(id, view).into_iter();
+        let selectors = selection::within(id, view).into_iter();
         selectors.filter_map(|selector| self.backups_of(&selector, time, view)).collect()
     }
 
@@ -454,9 +453,9 @@ impl Operations {
         let data = Data::presumed(selector, view);
         let home = data.home()?;
         let set = data.describe(selector);
-        let policy = self.schedules.policy(&data, view.cx);
+        let policy = self.schedules.policy(&data);
         let policy = policy.as_ref();
-        let record = BackupRecord::of(&data, time, view.cx);
+        let record = BackupRecord::of(&data, time);
         let refusal = data.check_owners().err().map(|error| error.to_string());
 
         // The first upload of a large set can take hours, so a backup counts from its start.
@@ -471,7 +470,7 @@ impl Operations {
             host: home.hostname.clone(),
             policy: policy.cloned(),
             has_storage: self.storage(&set.role).is_some(),
-            refusal: refusal.or_else(|| Some(doubt(selector, view)?.to_string())),
+            refusal: refusal.or_else(|| Some(check_certainty(selector, view).err()?.to_string())),
             last_backup: record.last_backup().cloned(),
             last_failure: record.last_failure().cloned(),
             next_backup_at: policy.and_then(|policy| record.next_time(policy)),
@@ -492,7 +491,7 @@ impl Operations {
         &'a self,
         selector: &'s Selector,
     ) -> impl Iterator<Item = &'a RunningOperation> + use<'a, 's> {
-        let operations = self.by_owner.get(selector.owner()).into_iter().flatten();
+        let operations = self.by_owner.get(&selector.owner).into_iter().flatten();
         operations.filter(|own| !own.phase().has_ended() && own.work().overlaps(selector))
     }
 }

@@ -48,7 +48,7 @@ pub(crate) use volume_effects::VolumeEffects;
 
 use crate::catalog::{NewApps, VersionCache};
 use crate::workload::Awaited;
-use crate::{Error, GroupSettings, InstanceId, ProjectVolume};
+use crate::{Error, GroupSettings, InstanceId, VolumeRecord};
 
 /// The id of a deployment, written as a UUID.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -224,7 +224,7 @@ impl Plan {
     }
 
     /// Returns the volumes of projects that the plan deletes.
-    pub fn deleted_volumes(&self) -> &[ProjectVolume] {
+    pub fn deleted_volumes(&self) -> &[VolumeRecord] {
         self.removal.as_ref().map_or(&[], |removal| &removal.deleted)
     }
 

@@ -7,7 +7,7 @@ use mezzo_apps_model::PathId;
 use serde::{Deserialize, Serialize};
 
 use crate::rooms::RoomId;
-use crate::{InstanceId, VolumeId};
+use crate::{InstanceId, VolumeId, VolumeRecord};
 
 /// The start of the label of a reservation for gangs. No other id contains ':' there.
 const GANG_PREFIX: &str = "gang:";
@@ -28,6 +28,11 @@ pub(crate) enum ReservationId {
 pub(crate) struct InvalidReservationId;
 
 impl ReservationId {
+    /// Returns the id by which the engine destroys a volume.
+    pub fn of_volume(volume: &VolumeRecord) -> ReservationId {
+        volume.reservation().map_or_else(|| volume.id().into(), ReservationId::Instance)
+    }
+
     /// Returns the app or the project that the reservation belongs to.
     pub fn owner(&self) -> PathId {
         match self {

@@ -50,7 +50,7 @@ pub(crate) fn use_offers(
         }
 
         // A user may have deleted the volumes, or adopted a task that has them.
-        let mut is_done = cx.kept.get(&id).is_none();
+        let mut is_done = cx.volumes.left_by(&id).is_none();
 
         if !is_done && let Some(offer) = offers.iter_mut().find(|own| own.owners().contains(&id)) {
             let reservation = cx.reservation(&id);

@@ -32,6 +32,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use mezzo_apps_model::{App, PathId};
+use mezzo_apps_volumes::VolumeWakeups;
 use mezzo_instances::{Doubt, Standing};
 use mezzo_journal::Journal;
 use mezzo_proto::v1::{self, TaskState};
@@ -51,14 +52,12 @@ use crate::last_restore::LastRestore;
 use crate::offer::{self, Offer};
 use crate::operations::{Operations, Parts, View};
 use crate::plan::{Basis, Draft};
-use crate::project_volumes::ProjectVolumes;
 use crate::projects::Projects;
 use crate::queue::Queue;
 use crate::seeds::Seeds;
 use crate::sets::{self, Sets};
 use crate::store::{Store, Table};
 use crate::timers::Timer;
-use crate::volume_history::VolumeHistories;
 use crate::workload::{CommitAnswer, DeploymentProgress, Workload};
 use crate::workloads::Workloads;
 use crate::{
@@ -106,10 +105,8 @@ impl Scheduler {
 
         let mut cx = Context::new(config, now, seed, store, snapshot.journal(), engine);
         volume_deletions::restore(&mut snapshot, &mut cx);
-        cx.kept.restore(&mut snapshot);
         retired_reservations::restore(&mut snapshot, &mut cx);
-        cx.volumes = ProjectVolumes::restore(&mut snapshot, &mut cx.store);
-        cx.histories = VolumeHistories::restore(&mut snapshot, &mut cx.store);
+        cx.volumes = snapshot.volumes(&mut cx.store);
         cx.last_restore = LastRestore::read(&mut snapshot);
         let was_restored = from_backup || cx.last_restore.time().is_some();
         cx.images.restore(now, &mut snapshot, was_restored, &mut cx.store);
@@ -322,7 +319,7 @@ impl Scheduler {
                 if self.review_inspections() || self.review_gangs() {
                     continue;
                 }
-                if self.sets.review(&mut self.workloads, &mut self.cx) {
+                if self.review_volumes() {
                     continue;
                 }
                 let (operations, mut parts) = self.operations_mut();
@@ -378,6 +375,23 @@ impl Scheduler {
             self.review_outage(&id);
             self.review_images(&id);
         }
+    }
+
+    /// Follows the changes of volumes and their users. Returns whether anything had changed.
+    fn review_volumes(&mut self) -> bool {
+        let Scheduler { sets, workloads, cx, .. } = self;
+        let VolumeWakeups { projects, mut apps, roles } = cx.volumes.take_wakeups();
+        for project in projects {
+            apps.extend(sets.note_volumes(project).cloned());
+        }
+
+        for role in &roles {
+            cx.engine.demands.revive(role);
+        }
+        for app in &apps {
+            workloads.change(app, |workload| cx.engine.demands.revive(&workload.app().role));
+        }
+        sets.review(cx) || !apps.is_empty()
     }
 
     /// Follows the changes of the run queue. Returns whether a job must be examined again.
@@ -593,7 +607,6 @@ impl Scheduler {
             || self.is_recovering(self.cx.now)
             || self.may_have_unseen_strays()
             || self.cx.last_restore.lacks_agents()
-            || self.cx.census.has_strays()
             || self.cx.volumes.needs_inventory();
 
         // Only an inventory shows that the last missing agent is back, or was marked as gone.
@@ -627,8 +640,7 @@ impl Scheduler {
         }
         self.settle();
 
-        let Scheduler { catalog, workloads, queue, gang_reservation, sets, operations, cx, .. } =
-            self;
+        let Scheduler { workloads, cx, .. } = self;
         let mut by_role: BTreeMap<String, Vec<Offer>> = BTreeMap::new();
         for message in messages {
             let mut offer = Offer::receive(message, cx);
@@ -645,7 +657,9 @@ impl Scheduler {
         }
 
         // The rooms follow their volumes if an agent has a new id.
-        sets.review(workloads, cx);
+        self.review_volumes();
+        let Scheduler { catalog, workloads, queue, gang_reservation, sets, operations, cx, .. } =
+            self;
         for (role, mut offers) in by_role {
             gang_reservation.free_surplus(&role, &mut offers, cx);
             sets.use_offers(&role, &mut offers, workloads, cx);

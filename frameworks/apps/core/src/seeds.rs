@@ -10,11 +10,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use mezzo_apps_model::App;
+use mezzo_apps_volumes::{VolumeCreation, VolumeTable};
 use mezzo_proto::v1::volume::source::view::Seed;
 use mezzo_types::SEEDS_MAX;
 
-use crate::project_volumes::{ProjectVolumes, VolumeStage};
-use crate::{Catalog, ProjectVolume};
+use crate::{Catalog, VolumeRecord};
 
 /// The apps whose images may fill the volumes of a launch.
 #[derive(Clone, Default)]
@@ -23,12 +23,12 @@ pub(crate) struct Seeds {
 }
 
 impl Seeds {
-    pub fn new(app: &App, catalog: &Catalog, volumes: &ProjectVolumes) -> Seeds {
+    pub fn new(app: &App, catalog: &Catalog, volumes: &VolumeTable) -> Seeds {
         if !app.has_mounts() {
             return Seeds::default();
         }
         let project = app.volume_project();
-        if !volumes.within(&project).any(is_unused) {
+        if !volumes.views_within(&project).any(is_unused) {
             return Seeds::default();
         }
 
@@ -37,20 +37,15 @@ impl Seeds {
     }
 
     /// Returns the seeds for the unused volumes of an instance, by the volume's name.
-    pub fn of(
-        &self,
-        app: &App,
-        index: u32,
-        volumes: &ProjectVolumes,
-    ) -> BTreeMap<String, Vec<Seed>> {
+    pub fn of(&self, app: &App, index: u32, volumes: &VolumeTable) -> BTreeMap<String, Vec<Seed>> {
         let mut all = BTreeMap::new();
         let mut room = SEEDS_MAX;
         for volume in volumes.mounted(app, index).filter(|volume| is_unused(volume)) {
-            let mut seeds = self.of_volume(&volume.key.name, app);
+            let mut seeds = self.of_volume(&volume.key().name, app);
             seeds.truncate(room);
-            if !all.contains_key(&volume.key.name) {
+            if !all.contains_key(&volume.key().name) {
                 room -= seeds.len();
-                all.insert(volume.key.name.clone(), seeds);
+                all.insert(volume.key().name.clone(), seeds);
             }
         }
         all
@@ -79,6 +74,6 @@ impl Seeds {
     }
 }
 
-fn is_unused(volume: &ProjectVolume) -> bool {
-    volume.stage == VolumeStage::Created
+fn is_unused(volume: &VolumeRecord) -> bool {
+    volume.creation() == VolumeCreation::Created
 }

@@ -7,14 +7,15 @@
 mod creation;
 mod project;
 mod report;
-pub(crate) mod requests;
 mod set;
 mod upkeep;
 mod user;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use mezzo_apps_model::{App, PathId, VolumeKey};
+use mezzo_apps_volumes::VolumeCreation;
 use mezzo_types::AgentId;
 
 use creation::CREATION_TIMEOUT;
@@ -28,13 +29,12 @@ use user::User;
 
 use crate::context::Context;
 use crate::offer::Offer;
-use crate::project_volumes::VolumeStage;
 use crate::reservation_id::ReservationId;
 use crate::rooms::{RoomId, Size};
 use crate::timers::Timer;
 use crate::workload::Workload;
 use crate::workloads::Workloads;
-use crate::{ProjectVolume, VolumeId, volume_deletions};
+use crate::{VolumeId, VolumeRecord, volume_deletions};
 
 #[derive(Default)]
 pub(crate) struct Sets {
@@ -50,9 +50,9 @@ pub(crate) struct Sets {
 impl Sets {
     /// Starts without apps, and continues the wait for the volumes that were being created.
     pub fn restore(cx: &mut Context) -> Sets {
-        let all = cx.volumes.within(&PathId::root());
-        let requested = all.filter(|volume| volume.stage == VolumeStage::Requested);
-        for id in Vec::from_iter(requested.map(|volume| volume.id.clone())) {
+        let all = cx.volumes.views_within(&PathId::root());
+        let requested = all.filter(|volume| volume.creation() == VolumeCreation::Requested);
+        for id in Vec::from_iter(requested.map(|volume| volume.id().clone())) {
             cx.set_timer(Timer::NewVolume(id), Some(CREATION_TIMEOUT));
         }
         Sets::default()
@@ -74,18 +74,17 @@ impl Sets {
         }
     }
 
+    /// Takes note of a change of a project's volumes. Returns the apps that it may concern.
+    pub fn note_volumes(&mut self, id: PathId) -> impl Iterator<Item = &PathId> {
+        self.changed.insert(id.clone());
+        let project = self.project_mut(&id);
+        project.revive();
+        project.users().keys()
+    }
+
     /// Reviews the changed projects, whose apps must all have been [updated](Self::update).
     /// Returns false if no project had changed.
-    pub fn review(&mut self, workloads: &mut Workloads, cx: &mut Context) -> bool {
-        while let Some(id) = cx.volumes.pop_changed() {
-            let project = self.project_mut(&id);
-            project.revive();
-            for app in project.users().keys() {
-                workloads.change(app, |workload| cx.engine.demands.revive(&workload.app().role));
-            }
-            self.changed.insert(id);
-        }
-
+    pub fn review(&mut self, cx: &mut Context) -> bool {
         let has_changed = !self.changed.is_empty();
         while let Some(id) = self.changed.pop_first() {
             let project = self.project_mut(&id);
@@ -151,13 +150,16 @@ impl Sets {
     fn tend_agent(&mut self, offer: &mut Offer, workloads: &mut Workloads, cx: &mut Context) {
         let agent = offer.agent().clone();
         let mut rooms = BTreeSet::new();
-        let volumes = cx.volumes.on_agent(&agent.id).filter(|volume| volume.role == offer.role());
+        let volumes = cx.volumes.views_on(&agent.id).filter(|volume| volume.role() == offer.role());
         for volume in Vec::from_iter(volumes.cloned()) {
-            rooms.insert(RoomId { project: volume.key.project.clone(), role: volume.role.clone() });
+            rooms.insert(RoomId {
+                project: volume.key().project.clone(),
+                role: volume.role().to_owned(),
+            });
             if offer.is_full() {
                 continue;
             }
-            if offer.has_volume(&volume.id) {
+            if offer.has_volume(volume.id()) {
                 upkeep::tend_offered(&volume, offer, workloads, cx);
             } else {
                 upkeep::tend_absent(&volume, offer, cx);
@@ -183,8 +185,8 @@ impl Sets {
     }
 
     /// Returns the apps that mount a volume, or would mount it at their next start.
-    pub fn users(&self, volume: &ProjectVolume) -> Vec<PathId> {
-        if volume.claims_name() { self.users_of_key(&volume.key) } else { Vec::new() }
+    pub fn users(&self, volume: &VolumeRecord) -> Vec<PathId> {
+        if volume.claims_name() { self.users_of_key(volume.key()) } else { Vec::new() }
     }
 
     /// Returns the sets of a project.
@@ -221,7 +223,22 @@ impl Sets {
         Some(MountReport { project, user, workload, cx })
     }
 
-    fn users_of_key(&self, key: &VolumeKey) -> Vec<PathId> {
+    /// Returns the set of a volume, if a definition mounts that volume.
+    pub fn set_of(&self, key: &VolumeKey) -> Option<&VolumeSet> {
+        self.projects.get(&key.project)?.set_of(key)
+    }
+
+    /// Returns the newest release with mounts of an app, and the set of its instance with this
+    /// index if the app has that index.
+    pub fn of_instance(&self, id: &PathId, index: u32) -> Option<(&Arc<App>, Option<&VolumeSet>)> {
+        let (project, user) = self.user(id)?;
+        let app = user.releases.first()?;
+        let set = app.volume_keys(index).first().and_then(|key| project.set_of(key));
+        Some((app, set.filter(|_| user.indexes.contains(&index))))
+    }
+
+    /// Returns the apps that mount the name, or would mount it at their next start.
+    pub fn users_of_key(&self, key: &VolumeKey) -> Vec<PathId> {
         let users = self.projects.get(&key.project).into_iter().flat_map(ProjectSets::users);
         users.filter(|(_, user)| user.mounts(key)).map(|(app, _)| app.clone()).collect()
     }
@@ -238,8 +255,9 @@ impl Sets {
 
 /// Gives up a new volume that no offer has shown in time. No task has started on it.
 pub(crate) fn end_creation(id: &VolumeId, cx: &mut Context) {
-    if cx.volumes.get(id).is_some_and(|volume| volume.stage == VolumeStage::Requested) {
-        volume_deletions::request_for_volume(id, cx);
+    if cx.volumes.get(id).is_some_and(|volume| volume.creation() == VolumeCreation::Requested) {
+        cx.volumes.discard(id);
+        volume_deletions::request_if_deleted(id, cx);
     }
 }
 

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt::Display;
 
 use mezzo_apps_model::PathId;
+use mezzo_apps_volumes::{RecordChange, Volumes};
 use mezzo_journal::Journal;
 use mezzo_limits::Shares;
 use serde::Serialize;
@@ -42,7 +43,6 @@ pub(crate) enum Table {
     Workloads,
     Instances,
     VolumeDeletions,
-    KeptVolumes,
     Holds,
     Recovery,
     Abandoned,
@@ -50,7 +50,6 @@ pub(crate) enum Table {
     Handovers,
     Projects,
     Volumes,
-    VolumeHistories,
     Operations,
     BackupStorages,
     RetiredReservations,
@@ -75,7 +74,6 @@ impl Table {
             Table::Workloads => "workload",
             Table::Instances => "instance",
             Table::VolumeDeletions => "release",
-            Table::KeptVolumes => "kept",
             Table::Holds => "hold",
             Table::Recovery => "recovery",
             Table::Abandoned => "abandoned",
@@ -83,7 +81,6 @@ impl Table {
             Table::Handovers => "handover",
             Table::Projects => "project",
             Table::Volumes => "volume",
-            Table::VolumeHistories => "history",
             Table::Operations => "operation",
             Table::BackupStorages => "storage",
             Table::RetiredReservations => "retired",
@@ -110,7 +107,10 @@ impl Unreadable {
         match self.table {
             Table::Versions => name.split_once('@')?.0.parse().ok(),
             Table::Workloads | Table::Holds => name.parse().ok(),
-            Table::Instances | Table::KeptVolumes => Some(InstanceId::parse(name)?.app),
+            Table::Instances => Some(InstanceId::parse(name)?.app),
+            Table::Volumes if !name.starts_with('/') => {
+                Some(InstanceId::parse(name.split_once('@')?.0)?.app)
+            }
             _ => None,
         }
     }
@@ -127,6 +127,19 @@ pub(crate) struct Snapshot {
 impl Snapshot {
     pub fn journal(&self) -> Journal {
         Journal::restore("apps", &self.records)
+    }
+
+    /// Reads the volumes. Their unreadable records stay as they are.
+    pub fn volumes(&mut self, store: &mut Store) -> Volumes {
+        let records = self.read(Table::Volumes);
+        let prefix = Table::Volumes.key("");
+        let keys = self.unreadable.iter().map(|record| record.key.as_str());
+
+        let names = Vec::from_iter(keys.filter_map(|key| key.strip_prefix(&prefix)));
+        for name in &names {
+            store.protect(&Table::Volumes.key(name));
+        }
+        Volumes::restore(records, names.into_iter())
     }
 
     /// Passes the records of a table to `restore`, ordered by name. Sets the records aside that
@@ -253,6 +266,16 @@ impl Store {
         self.replace(&table.key(name), &[]);
     }
 
+    pub fn put_volumes(&mut self, volumes: &mut Volumes) {
+        for change in volumes.take_changes() {
+            match change {
+                RecordChange::Put(name, volume) => self.put(Table::Volumes, name, volume),
+                RecordChange::Delete(name) => self.delete(Table::Volumes, name),
+                RecordChange::Discard(name) => self.discard(&Table::Volumes.key(name)),
+            }
+        }
+    }
+
     /// Adds the journal's changes, unless they would cause a write for mere repeats.
     pub fn put_journal(&mut self, journal: &mut Journal) {
         if journal.has_unstored_news() || !self.changes.is_empty() {
@@ -340,7 +363,11 @@ fn tenant_in_key(key: &str) -> Option<PathId> {
         return Some(tenant::of_group(&group.parse().ok()?));
     }
     if let Some(volume) = key.strip_prefix(&Table::Volumes.key("")) {
-        return Some(tenant::of_group(&volume.split_once('@')?.0.parse().ok()?));
+        let (owner, _) = volume.split_once('@')?;
+        if owner.starts_with('/') {
+            return Some(tenant::of_group(&owner.parse().ok()?));
+        }
+        return Some(tenant::of_app(&InstanceId::parse(owner)?.app));
     }
     let (_, name) = key.split_once(':')?;
     let app = if name.starts_with('/') {

@@ -1,11 +1,10 @@
 //! The stored form of the engine's requests to delete volumes.
 
+use mezzo_apps_volumes::Destruction;
 use mezzo_instances::Deletion;
-use mezzo_types::AgentId;
 use serde::{Deserialize, Serialize};
 
 use crate::context::Context;
-use crate::kept_volumes::KeptReservation;
 use crate::reservation_id::ReservationId;
 use crate::store::{Snapshot, Table};
 use crate::{InstanceId, VolumeId, tenant};
@@ -26,29 +25,25 @@ pub(crate) fn restore(snapshot: &mut Snapshot, cx: &mut Context) {
     }
 }
 
-/// Deletes the volumes of a former instance, with their data.
-pub(crate) fn request(kept: KeptReservation, cx: &mut Context) {
-    for disk in &kept.disks {
-        cx.histories.forget(&VolumeId::of_instance(&kept.instance, &disk.name), &mut cx.store);
-    }
-    add(&ReservationId::Instance(kept.instance), kept.role, kept.agent.id, cx);
-}
+/// Has the engine destroy a view, or the volumes of an instance.
+pub(crate) fn request(destruction: &Destruction, cx: &mut Context) {
+    let volume = destruction.volume();
+    let id = ReservationId::of_volume(volume);
+    let role = volume.role().to_owned();
 
-/// Deletes the volume of a project, with its record and its data.
-pub(crate) fn request_for_volume(id: &VolumeId, cx: &mut Context) {
-    if let Some(volume) = cx.volumes.remove(id, &mut cx.store) {
-        cx.histories.forget(id, &mut cx.store);
-        add(&id.into(), volume.role, volume.agent.id, cx);
-    }
-}
-
-fn add(id: &ReservationId, role: String, agent: AgentId, cx: &mut Context) {
-    let deletion = Deletion { owner: id.owner(), role, agent };
+    let deletion = Deletion { owner: id.owner(), role, agent: volume.agent().id.clone() };
     if let Some(evicted) = cx.engine.delete(id.clone(), deletion) {
         save(&evicted, cx);
     }
-    save(id, cx);
-    charge(id, cx);
+    save(&id, cx);
+    charge(&id, cx);
+}
+
+/// Destroys the data of a volume if the volume is deleted.
+pub(crate) fn request_if_deleted(id: &VolumeId, cx: &mut Context) {
+    if let Some(destruction) = cx.volumes.destroy(id) {
+        request(&destruction, cx);
+    }
 }
 
 /// Withdraws the request for an instance whose volumes have turned out to be in use.

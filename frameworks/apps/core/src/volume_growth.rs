@@ -12,12 +12,12 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
+use mezzo_apps_volumes::Volumes;
 use mezzo_toolkit::Mismatch;
 use mezzo_types::{AgentId, Now, ResourceName, top_level_role};
 
 pub use self::agent_disk::{AgentDisk, MeasuredVolume};
-use crate::Quotas;
-use crate::project_volumes::{ProjectVolume, ProjectVolumes, VolumeId};
+use crate::{Quotas, VolumeId, VolumeRecord};
 
 /// Use, in percent of the size, above which a volume grows.
 const THRESHOLD_PERCENT: u64 = 80;
@@ -122,11 +122,11 @@ impl VolumeGrowth {
     }
 
     /// Notes a reading, and sets the wanted sizes of the measured `volumes`.
-    pub fn observe(&mut self, now: Now, reading: DiskReading, volumes: &mut ProjectVolumes) {
+    pub fn observe(&mut self, now: Now, reading: DiskReading, volumes: &mut Volumes) {
         self.uses.retain(|id, _| volumes.get(id).is_some());
 
         for (agent, disk) in &reading.agents {
-            let records = Vec::from_iter(volumes.on_agent(agent));
+            let records = Vec::from_iter(volumes.views_on(agent));
             for (id, size_mb) in self.divide(now, disk, &reading.quotas, records) {
                 volumes.want_size(&id, size_mb);
             }
@@ -140,41 +140,43 @@ impl VolumeGrowth {
         now: Now,
         disk: &AgentDisk,
         quotas: &Quotas,
-        mut records: Vec<&ProjectVolume>,
+        mut records: Vec<&VolumeRecord>,
     ) -> Vec<(VolumeId, u64)> {
         let measured = BTreeMap::from_iter(
             disk.volumes.iter().map(|volume| ((&*volume.role, &*volume.id), volume)),
         );
         let mut held = BTreeMap::<&str, u64>::new();
         for record in &records {
-            *held.entry(top_level_role(&record.role)).or_default() += record.size_mb;
+            *held.entry(top_level_role(record.role())).or_default() += record.size_mb();
         }
         let mut shares = BTreeMap::from_iter(
             held.into_iter().map(|(team, held_mb)| (team, disk.room_mb(team, held_mb, 0))),
         );
 
         // One large growth could take the room of many small growths.
-        records.sort_by_key(|record| record.size_mb);
+        records.sort_by_key(|record| record.size_mb());
 
         let mut sizes = Vec::new();
         for record in records {
-            let Some(volume) = measured.get(&(&*record.role, record.id.as_str())) else { continue };
-            let team = top_level_role(&record.role);
+            let Some(volume) = measured.get(&(record.role(), record.id().as_str())) else {
+                continue;
+            };
+            let team = top_level_role(record.role());
             let share_mb = shares.entry(team).or_default();
-            let (room_mb, bound) = match quotas.room(&record.role, &ResourceName::DISK) {
+            let (room_mb, bound) = match quotas.room(record.role(), &ResourceName::DISK) {
                 Some((room_mb, role)) if room_mb < *share_mb => {
                     (room_mb, Bound::Quota(role.into()))
                 }
                 _ => (*share_mb, Bound::Share(team.into())),
             };
 
-            let size_mb = record.size_mb.max(volume.size_mb);
-            let sizing = Sizing { volume, size_mb, fixed_mb: record.fixed_mb, room_mb, bound };
+            let size_mb = record.size_mb().max(volume.size_mb);
+            let sizing = Sizing { volume, size_mb, fixed_mb: record.fixed_mb(), room_mb, bound };
             *share_mb -= sizing.wanted_mb() - size_mb;
-            sizes.push((record.id.clone(), sizing.wanted_mb()));
+            sizes.push((record.id().clone(), sizing.wanted_mb()));
 
-            let latest = sizing.into_use(now, self.uses.get(&record.id));
-            self.uses.insert(record.id.clone(), latest);
+            let latest = sizing.into_use(now, self.uses.get(record.id()));
+            self.uses.insert(record.id().clone(), latest);
         }
         sizes
     }

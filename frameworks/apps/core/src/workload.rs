@@ -333,7 +333,10 @@ impl Workload {
         self.awaited_writer = None;
         cx.peerings.undefine(self.id());
         for id in self.instances.ids(|_| true) {
-            self.instances.stop(&id, goal, Stop::Requested, cx);
+            match goal {
+                Goal::Decommissioned => self.instances.wipe(&id, cx),
+                _ => self.instances.stop(&id, goal, Stop::Requested, cx),
+            }
         }
         self.set_schedule_timer(cx);
         self.save(cx);
@@ -344,6 +347,7 @@ impl Workload {
         let is_doomed =
             |instance: &Instance| instance.is_resident() && instance.goal == Goal::Decommissioned;
         for id in self.instances.ids(is_doomed) {
+            cx.volumes.spare(&id);
             self.instances.edit(&id, cx, |instance| instance.goal = Goal::Kept);
         }
     }
@@ -771,7 +775,7 @@ impl Workload {
                     || !self.releases.conditions.after.is_empty()
                     || !cx.is_subscribed()
                     || self.awaits_silent_agents()
-                    || cx.locks_out(self.app())
+                    || cx.volumes.locks_out(self.app())
                     || !cx.images.view().knows_all(self.app())
                     || self.resize.as_ref().is_some_and(resize::ResizeAttempt::awaits_agents)
                     || self.record.response_check.as_ref().is_some_and(ResponseCheck::is_awaited)

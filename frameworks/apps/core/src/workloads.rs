@@ -39,12 +39,11 @@ impl Workloads {
 
         snapshot.load(Table::Instances, |record: InstanceRecord| {
             let instance = record.restore(versions)?;
-            // A version that could not read this record may have found its volumes.
-            cx.kept.remove(&instance.id, &mut cx.store);
             workloads.get_or_create(&instance.app).restore_instance(instance, cx);
             Ok(())
         });
 
+        cx.volumes.detach_unknown(|id| workloads.instance(id).is_some());
         for workload in workloads.by_app.values_mut() {
             workload.update_target(cx);
         }

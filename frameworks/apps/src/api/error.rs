@@ -213,6 +213,7 @@ fn core_status(error: &Error) -> StatusCode {
         | Error::NotAdoptable(..)
         | Error::NotReplaceable { .. }
         | Error::Volume(_)
+        | Error::Choice(_)
         | Error::Operation(_)
         | Error::NotRebalanceable(..)
         | Error::NothingToPromote(_)

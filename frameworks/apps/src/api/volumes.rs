@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use axum::response::IntoResponse;
 use http::StatusCode;
-use mezzo_apps_core::{Command, Listing, ProjectVolume, VolumeError, VolumeId};
+use mezzo_apps_core::{Command, Listing, VolumeId, VolumeRecord, VolumeRefusal};
 use mezzo_apps_model::PathId;
 use mezzo_apps_model::api::VolumeState;
 use mezzo_authorization::Action;
@@ -47,7 +47,7 @@ pub(super) fn delete_kept(state: &mut State, call: &mut Call) -> Reply {
 }
 
 pub(super) fn delete(state: &mut State, call: &mut Call) -> Reply {
-    let ids = requested_volumes(state, call)?.iter().map(|volume| volume.id.clone()).collect();
+    let ids = requested_volumes(state, call)?.iter().map(|volume| volume.id().clone()).collect();
     call.execute(state, Command::DeleteVolumes(ids))?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }
@@ -55,8 +55,8 @@ pub(super) fn delete(state: &mut State, call: &mut Call) -> Reply {
 pub(super) fn keep(state: &mut State, call: &mut Call) -> Reply {
     let mut ids = Vec::new();
     for volume in requested_volumes(state, call)? {
-        check_users(state, call, &volume.key.project, &volume.key.name)?;
-        ids.push(volume.id.clone());
+        check_users(state, call, &volume.key().project, &volume.key().name)?;
+        ids.push(volume.id().clone());
     }
 
     let command = Command::KeepVolumes(ids, listing(call)?);
@@ -70,18 +70,16 @@ pub(super) fn keep_persistent(state: &mut State, call: &mut Call) -> Reply {
     call.caller.check_manage(&app)?;
 
     let listed = state.core.volumes(&app);
-    let mut instances = BTreeSet::new();
-    for id in serde_json::from_value::<Vec<VolumeId>>(call.take_body()?)? {
+    let ids: Vec<VolumeId> = serde_json::from_value(call.take_body()?)?;
+    for id in &ids {
         let volume = listed.iter().find(|own| own.id == id.as_str() && !own.of_project);
-        let (Some(volume), Some(instance)) = (volume.filter(|own| own.app == app), id.instance())
-        else {
-            return Err(ApiError::Core(VolumeError::Unknown(id).into()));
+        let Some(volume) = volume.filter(|own| own.app == app) else {
+            return Err(ApiError::Core(VolumeRefusal::Unknown(id.clone()).into()));
         };
         call.caller.check(Action::CreateVolumes, Some(&volume.role))?;
-        instances.insert(instance);
     }
 
-    let command = Command::KeepPersistentVolumes(instances, listing(call)?);
+    let command = Command::KeepVolumes(ids, listing(call)?);
     call.execute(state, command)?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }
@@ -97,20 +95,20 @@ fn listing(call: &Call) -> Result<Arc<Listing>, ApiError> {
 fn requested_volumes<'a>(
     state: &'a State,
     call: &mut Call,
-) -> Result<Vec<&'a ProjectVolume>, ApiError> {
+) -> Result<Vec<&'a VolumeRecord>, ApiError> {
     let group = managed_group(call)?;
     let mut unknown: BTreeSet<VolumeId> = serde_json::from_value(call.take_body()?)?;
 
     let mut volumes = Vec::new();
     for volume in state.core.project_volumes(&group) {
-        if unknown.remove(&volume.id) {
+        if unknown.remove(volume.id()) {
             check_owner(call, volume)?;
             volumes.push(volume);
         }
     }
 
     match unknown.pop_first() {
-        Some(id) => Err(ApiError::Core(VolumeError::Unknown(id).into())),
+        Some(id) => Err(ApiError::Core(VolumeRefusal::Unknown(id).into())),
         None => Ok(volumes),
     }
 }
@@ -122,9 +120,9 @@ fn managed_group(call: &Call) -> Result<PathId, ApiError> {
 }
 
 /// Checks that the caller manages the volume's project, and may have volumes in its role.
-pub(super) fn check_owner(call: &Call, volume: &ProjectVolume) -> Result<(), ApiError> {
-    call.caller.check_manage_group(&volume.key.project)?;
-    Ok(call.caller.check(Action::CreateVolumes, Some(&volume.role))?)
+pub(super) fn check_owner(call: &Call, volume: &VolumeRecord) -> Result<(), ApiError> {
+    call.caller.check_manage_group(&volume.key().project)?;
+    Ok(call.caller.check(Action::CreateVolumes, Some(volume.role()))?)
 }
 
 /// Checks that the caller manages the apps that mount a name.

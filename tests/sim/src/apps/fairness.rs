@@ -8,7 +8,7 @@
 
 use std::collections::BTreeMap;
 
-use mezzo_apps_core::{Goal, Scheduler, VolumeStanding};
+use mezzo_apps_core::{Goal, Scheduler, VolumePhase};
 use mezzo_apps_model::api::VolumeState;
 use mezzo_apps_model::{App, PathId};
 use mezzo_proto::internal::v1::master_to_agent::Message as ToAgent;
@@ -124,9 +124,9 @@ fn instances_at_home(world: &World, scheduler: &Scheduler, app: &App, machine: &
     let exists = |id| machine.total.iter().any(|resource| resource.persistence_id() == Some(id));
     let volumes = scheduler.project_volumes(&app.volume_project());
     let present = volumes
-        .filter(|volume| volume.standing == VolumeStanding::Current && exists(volume.id.as_str()));
-    let usable = present.filter(|volume| !successors::may_exist(world, volume.id.as_str()));
-    let keys = usable.map(|volume| volume.key.clone()).collect();
+        .filter(|volume| volume.phase() == VolumePhase::Current && exists(volume.id().as_str()));
+    let usable = present.filter(|volume| !successors::may_exist(world, volume.id().as_str()));
+    let keys = usable.map(|volume| volume.key().clone()).collect();
     let at_home = (0..app.instances).filter(|index| app.volume_keys(*index).is_subset(&keys));
 
     // A task under the machine's former agent id keeps its volumes until an operator gives it up.

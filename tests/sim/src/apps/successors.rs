@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use mezzo_apps_core::{Instance, Scheduler, VolumeStanding};
+use mezzo_apps_core::{Instance, Scheduler, VolumePhase};
 use mezzo_proto::storage::v1::agent_record::State;
 use mezzo_proto::v1::TaskState;
 
@@ -57,9 +57,9 @@ fn volumes_of(instance: &Instance, scheduler: &Scheduler) -> Vec<String> {
     let keys = instance.app.volume_keys(instance.index);
     let project = instance.app.volume_project();
     let mounted = scheduler.project_volumes(&project).filter(|volume| {
-        volume.standing == VolumeStanding::Current
-            && volume.agent.id == instance.agent.id
-            && keys.contains(&volume.key)
+        volume.phase() == VolumePhase::Current
+            && volume.agent().id == instance.agent.id
+            && keys.contains(volume.key())
     });
-    mounted.map(|volume| volume.id.to_string()).chain(instance.volumes.iter().cloned()).collect()
+    mounted.map(|volume| volume.id().to_string()).chain(instance.volumes.iter().cloned()).collect()
 }

@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 
 use mezzo_apps_model::PathId;
+use mezzo_apps_volumes::VolumeTable;
 use mezzo_journal::{Kind, Note, Subject, SubjectKind};
 
 use super::subject_of;
 use crate::context::Context;
 use crate::deployments::Deployments;
-use crate::project_volumes::ProjectVolumes;
 use crate::workload::counted;
-use crate::{Catalog, Command, InstanceId, ProjectVolume, VolumeId};
+use crate::{Catalog, Command, InstanceId, VolumeId};
 
 /// The description of a command that has not been carried out yet.
 pub(crate) enum Description {
@@ -20,11 +20,7 @@ pub(crate) enum Description {
 }
 
 impl Description {
-    pub fn of(
-        command: &Command,
-        deployments: &Deployments,
-        volumes: &ProjectVolumes,
-    ) -> Description {
+    pub fn of(command: &Command, deployments: &Deployments, volumes: &VolumeTable) -> Description {
         let one = |id: &PathId, text: &str| Description::Apps([(id.clone(), text.into())].into());
         match command {
             Command::Cancel(id) => {
@@ -38,10 +34,14 @@ impl Description {
             }
             Command::DeleteKeptVolumes(id) => one(id, "kept volumes deleted"),
             Command::DeleteVolumes(ids) => Description::of_volumes(ids, "deleted", volumes),
-            Command::KeepVolumes(ids, _) => Description::of_volumes(ids, "made current", volumes),
-            Command::KeepPersistentVolumes(ids, _) => {
-                let texts = ids.iter().map(|id| (id.app.clone(), "volumes chosen".to_owned()));
-                Description::Apps(texts.collect())
+            Command::KeepVolumes(ids, _) => {
+                let apps = ids.iter().filter_map(|id| Some(volumes.get(id)?.reservation()?.app));
+                let texts = BTreeMap::from_iter(apps.map(|app| (app, "volumes chosen".to_owned())));
+                if texts.is_empty() {
+                    Description::of_volumes(ids, "made current", volumes)
+                } else {
+                    Description::Apps(texts)
+                }
             }
             Command::Adopt(id) => one(id, "adopted"),
             Command::Discard(id) => one(id, "held tasks killed"),
@@ -69,12 +69,14 @@ impl Description {
     pub fn of_volumes<'a>(
         ids: impl IntoIterator<Item = &'a VolumeId>,
         verb: &str,
-        volumes: &ProjectVolumes,
+        volumes: &VolumeTable,
     ) -> Description {
         let notes = ids.into_iter().filter_map(|id| {
-            let ProjectVolume { key, role, agent, .. } = volumes.get(id)?;
-            let subject = Subject::new(SubjectKind::Project, key.project.as_str(), role);
-            Some((subject, format!("volume {key} ({} on {}) {verb}", id.short(), agent.name())))
+            let volume = volumes.get(id)?;
+            let key = volume.key();
+            let host = volume.agent().name();
+            let subject = Subject::new(SubjectKind::Project, key.project.as_str(), volume.role());
+            Some((subject, format!("volume {key} ({} on {host}) {verb}", id.short())))
         });
         Description::Projects(notes.collect())
     }

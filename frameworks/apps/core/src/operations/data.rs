@@ -3,72 +3,25 @@
 use std::sync::Arc;
 
 use mezzo_apps_model::backup::DataSet;
-use mezzo_apps_model::{App, PathId, VolumeKey};
-use mezzo_backups::Volume;
+use mezzo_apps_model::{App, PathId};
+use mezzo_apps_volumes::VolumeRefusal;
 use mezzo_toolkit::AgentProfile;
 
-use super::selector::Selector;
+use super::selection;
 use super::{OperationError, View};
-use crate::contest::Contest;
-use crate::context::Context;
-use crate::project_volumes::VolumeWait;
-use crate::{Error, Instance, ProjectVolume, VolumeId};
+use crate::{Error, VolumeId, VolumeRecord};
+use mezzo_apps_volumes::Selector;
 
 /// Maximum number of volumes in an operation. A container can have 128 mounts.
 pub(super) const VOLUMES_MAX: usize = 100;
-
-/// The volume that has a name now.
-pub(super) struct CurrentVolume {
-    pub id: VolumeId,
-    /// The key of a persistent volume has its app in the place of the project.
-    pub key: VolumeKey,
-    pub role: String,
-    pub agent: AgentProfile,
-    pub size_mb: u64,
-    pub fixed_mb: Option<u64>,
-}
-
-impl CurrentVolume {
-    fn of_project(volume: &ProjectVolume) -> CurrentVolume {
-        let ProjectVolume { id, key, role, agent, size_mb, fixed_mb, .. } = volume.clone();
-        CurrentVolume { id, key, role, agent, size_mb, fixed_mb }
-    }
-
-    fn of_instance(instance: &Instance) -> Vec<CurrentVolume> {
-        let volumes = instance.disks.iter().map(|disk| CurrentVolume {
-            id: VolumeId::of_instance(&instance.id, &disk.name),
-            key: VolumeKey {
-                project: instance.id.app.clone(),
-                name: disk.name.clone(),
-                index: Some(instance.index),
-            },
-            role: instance.app.role.clone(),
-            agent: AgentProfile::clone(&instance.agent),
-            size_mb: disk.size_mb as u64,
-            fixed_mb: Some(disk.size_mb as u64),
-        });
-        volumes.collect()
-    }
-
-    /// Describes the volume for a snapshot.
-    pub fn describe(&self, cx: &Context) -> Volume {
-        Volume {
-            name: self.key.name.clone(),
-            index: self.key.index,
-            lineage: cx.histories.lineage(&self.id).short(),
-            chosen: cx.histories.get(&self.id).is_chosen,
-            fixed_mb: self.fixed_mb,
-        }
-    }
-}
 
 /// The meaning of a [`Selector`] at one time.
 #[derive(Default)]
 pub(super) struct Data {
     /// Omits the names that have no volume.
-    pub volumes: Vec<CurrentVolume>,
+    pub volumes: Vec<VolumeRecord>,
     /// Further volumes that must be on the same agent, because an instance mounts both.
-    pub neighbours: Vec<CurrentVolume>,
+    pub neighbours: Vec<VolumeRecord>,
     /// The agent on which another operation fills such a further volume.
     pub future_home: Option<AgentProfile>,
     /// The definition and the index of each instance that uses the volumes, without one-off jobs.
@@ -77,31 +30,26 @@ pub(super) struct Data {
 
 impl Data {
     pub fn of(selector: &Selector, view: View) -> Data {
-        let mut data = Data::default();
-        let current = |key: &VolumeKey| view.cx.volumes.current(key).map(CurrentVolume::of_project);
+        let Selector { owner, keys, .. } = selector;
+        let volumes = &view.cx.volumes;
+        let mut data =
+            Data { volumes: volumes.selected(selector).cloned().collect(), ..Data::default() };
 
-        match selector {
-            Selector::Project { project, keys } => {
-                data.volumes.extend(keys.iter().filter_map(current));
-                for set in view.sets.touching(project, keys) {
-                    data.neighbours.extend(set.volumes.difference(keys).filter_map(current));
-                    let mut prepared = set
-                        .volumes
-                        .difference(keys)
-                        .filter_map(|key| view.cx.volumes.prepared(key));
-                    data.future_home = prepared.next().map(|volume| volume.agent.clone());
-                    data.members.extend(
-                        set.instances().filter(|(app, _)| app.one_off().is_none()).cloned(),
-                    );
+        if !selector.has_views() {
+            let workload = view.workloads.get(owner).filter(|known| !known.is_removed());
+            data.members.extend(workload.map(|own| own.app().clone()).zip(selector.index()));
+            return data;
+        }
+
+        for set in view.sets.touching(owner, keys) {
+            for key in set.volumes.difference(keys) {
+                data.neighbours.extend(volumes.current(key).cloned());
+                if let Some(new) = volumes.incoming(key) {
+                    data.future_home = Some(new.agent().clone());
                 }
             }
-            Selector::Instance { app, index } => {
-                let workload = view.workloads.get(app).filter(|known| !known.is_removed());
-                data.members.extend(workload.map(|workload| (workload.app().clone(), *index)));
-                data.volumes.extend(
-                    selector.instance(view).into_iter().flat_map(CurrentVolume::of_instance),
-                );
-            }
+            data.members
+                .extend(set.instances().filter(|(app, _)| app.one_off().is_none()).cloned());
         }
         data
     }
@@ -110,27 +58,28 @@ impl Data {
     /// serves only to judge the set's backups.
     pub fn presumed(selector: &Selector, view: View) -> Data {
         let mut data = Data::of(selector, view);
-        let Selector::Project { keys, .. } = selector else { return data };
+        if !selector.has_views() {
+            return data;
+        }
 
-        let Context { volumes, histories, .. } = view.cx;
-        let presumed = keys.iter().filter_map(|key| {
-            let candidates = volumes.named(key).filter(|volume| volume.claims_name());
+        let presumed = selector.keys.iter().filter_map(|key| {
+            let candidates = view.cx.volumes.named(key).filter(|volume| volume.claims_name());
             candidates.max_by_key(|volume| {
-                let history = histories.get(&volume.id);
-                (history.last_backup.map(|backup| backup.time), history.scheduled_since)
+                let history = volume.history();
+                (history.last_backup.as_ref().map(|backup| backup.time), history.scheduled_since)
             })
         });
-        data.volumes = presumed.map(CurrentVolume::of_project).collect();
+        data.volumes = presumed.cloned().collect();
         data
     }
 
     /// Returns the agent of the volumes.
     pub fn home(&self) -> Option<&AgentProfile> {
-        self.volumes.iter().chain(&self.neighbours).next().map(|volume| &volume.agent)
+        self.volumes.iter().chain(&self.neighbours).next().map(|volume| volume.agent())
     }
 
     pub fn ids(&self) -> Vec<VolumeId> {
-        self.volumes.iter().map(|volume| volume.id.clone()).collect()
+        self.volumes.iter().map(|volume| volume.id().clone()).collect()
     }
 
     /// Returns each app once.
@@ -148,10 +97,10 @@ impl Data {
     /// Describes the volumes for users.
     pub fn describe(&self, selector: &Selector) -> DataSet {
         DataSet {
-            owner: selector.owner().clone(),
-            of_project: matches!(selector, Selector::Project { .. }),
-            role: self.volumes.first().map(|volume| volume.role.clone()).unwrap_or_default(),
-            volumes: self.volumes.iter().map(|volume| volume.key.to_string()).collect(),
+            owner: selector.owner.clone(),
+            of_project: selector.has_views(),
+            role: self.volumes.first().map(|volume| volume.role().to_owned()).unwrap_or_default(),
+            volumes: self.volumes.iter().map(|volume| volume.key().to_string()).collect(),
             apps: self.app_ids(),
         }
     }
@@ -159,13 +108,13 @@ impl Data {
     /// Checks that the volumes exist, and that one task can read all of them.
     pub fn check_source(&self, selector: &Selector, view: View) -> Result<(), Error> {
         let Some(first) = self.volumes.first() else {
-            return Err(OperationError::NoVolumes(selector.owner().clone()).into());
+            return Err(OperationError::NoVolumes(selector.owner.clone()).into());
         };
         if self.volumes.len() > VOLUMES_MAX {
             return Err(OperationError::TooManyVolumes(self.volumes.len()).into());
         }
 
-        check_agent_of(&self.volumes, &first.agent)?;
+        check_agent_of(&self.volumes, first.agent())?;
         self.check_access(selector, view)
     }
 
@@ -177,7 +126,7 @@ impl Data {
 
         let is_silent = condition.unconfirmed_since_unix_ns.is_some()
             || condition.suspicion.is_some()
-            || selector.tasks(view).iter().any(|user| user.is_suspect());
+            || selection::tasks(selector, view).iter().any(|user| user.is_suspect());
         is_silent.then_some(home)
     }
 
@@ -192,7 +141,7 @@ impl Data {
             return Err(OperationError::NotCarriedOver(service.id.clone()).into());
         }
 
-        match selector.tasks(view).into_iter().find(|user| user.task.predates_mounts) {
+        match selection::tasks(selector, view).into_iter().find(|user| user.task.predates_mounts) {
             Some(user) => Err(OperationError::OldTask(user.id.app.clone()).into()),
             None => Ok(()),
         }
@@ -209,55 +158,31 @@ impl Data {
 
 /// Fails unless all `volumes` are on `agent`.
 pub(super) fn check_agent_of(
-    volumes: &[CurrentVolume],
+    volumes: &[VolumeRecord],
     agent: &AgentProfile,
 ) -> Result<(), OperationError> {
-    match volumes.iter().find(|volume| volume.agent.id != agent.id) {
-        Some(CurrentVolume { key, agent, .. }) => {
-            Err(OperationError::Split { key: key.clone(), host: agent.name().to_owned() })
+    match volumes.iter().find(|volume| volume.agent().id != agent.id) {
+        Some(other) => {
+            let host = other.agent().name().to_owned();
+            Err(OperationError::Split { key: other.key().clone(), host })
         }
         None => Ok(()),
     }
 }
 
-/// Fails while an app is held, or while a volume is locked, contested or being created.
+/// Fails unless an operation may begin with the volumes, and their set has no contested volume.
 pub(super) fn check_availability(selector: &Selector, view: View) -> Result<(), Error> {
-    selector.check_holds(view)?;
-    match volume_wait(selector, view) {
-        Some(wait) => Err(OperationError::Unavailable(wait.to_string()).into()),
+    drop(view.cx.grants().for_new_copy(selector)?);
+    Ok(check_certainty(selector, view)?)
+}
+
+/// Fails if the records cannot tell which volumes have the data of a whole set.
+pub(super) fn check_certainty(selector: &Selector, view: View) -> Result<(), VolumeRefusal> {
+    view.cx.volumes.check_certainty(selector)?;
+
+    let sets = view.sets.touching(&selector.owner, &selector.keys);
+    match sets.filter(|_| selector.has_views()).find_map(|set| set.doubt(&view.cx.volumes)) {
+        Some(refusal) => Err(refusal),
         None => Ok(()),
-    }
-}
-
-fn volume_wait(selector: &Selector, view: View) -> Option<VolumeWait> {
-    let Selector::Project { keys, .. } = selector else { return doubt(selector, view) };
-    let volumes = &view.cx.volumes;
-
-    let transfers = keys.iter().filter_map(|key| volumes.standstill(key, true));
-    for wait in transfers {
-        if matches!(wait, VolumeWait::Standstill { kind, .. } if kind.is_transfer()) {
-            return Some(wait);
-        }
-    }
-
-    let mut current = keys.iter().filter_map(|key| volumes.current(key));
-    if let Some(volume) = current.find(|own| own.is_unconfirmed() || own.awaits_inventory()) {
-        let host = volume.agent.name().to_owned();
-        return Some(VolumeWait::Unconfirmed { key: volume.key.clone(), host });
-    }
-    doubt(selector, view)
-}
-
-/// Returns the reason why the records cannot tell which volumes have a set's data.
-pub(super) fn doubt(selector: &Selector, view: View) -> Option<VolumeWait> {
-    match selector {
-        Selector::Project { project, keys } => {
-            let of_sets = view.sets.touching(project, keys).flat_map(|set| &set.volumes);
-            keys.iter().chain(of_sets).find_map(|key| view.cx.volumes.doubt(key))
-        }
-        Selector::Instance { app, index } => {
-            let contests = view.workloads.get(app)?.contests(view.cx);
-            contests.iter().find(|contest| contest.first.index == *index).map(Contest::wait)
-        }
     }
 }

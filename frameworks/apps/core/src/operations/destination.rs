@@ -1,27 +1,28 @@
 //! The new volumes of a restore, a move or an import, and the choice of their agent.
 
-mod instance_volumes;
+mod instance_copies;
 mod project_copies;
 
 use std::cmp::Reverse;
 
 use mezzo_apps_model::VolumeKey;
+use mezzo_apps_volumes::VolumeTable;
 use mezzo_proto::v1::scheduler;
 use mezzo_toolkit::{AgentProfile, Demand, Mismatch, Rejections, Statement};
 use mezzo_types::NetworkMode;
 use serde::{Deserialize, Serialize};
 
-use self::instance_volumes::InstanceVolumes;
+use self::instance_copies::InstanceCopies;
 use self::project_copies::ProjectCopies;
 use super::data::{Data, check_agent_of};
-use super::selector::Selector;
+use super::selection;
 use super::wait::{OperationWait, no_offer_phrase};
 use super::{OperationError, Parts, View};
 use crate::context::Context;
-use crate::kept_volumes::KeptReservation;
 use crate::offer::Offer;
 use crate::sets::{Placements, check_member};
-use crate::{VolumeId, retired_reservations};
+use crate::{InstanceId, VolumeId, retired_reservations};
+use mezzo_apps_volumes::Selector;
 
 /// A volume to create.
 #[derive(Clone, Serialize, Deserialize)]
@@ -56,19 +57,21 @@ pub(super) fn is_named(agent: &AgentProfile, name: &str) -> bool {
     agent.id.as_str() == name || agent.has_name(name)
 }
 
+/// Each view has its own reservation, beside the room of its project. The volumes of an instance
+/// share one reservation with its CPUs and memory.
 #[derive(Serialize, Deserialize)]
-enum Volumes {
+enum Copies {
     Project(ProjectCopies),
-    Instance(InstanceVolumes),
+    Instance(InstanceCopies),
 }
 
-/// Volumes that no app can get before the [switch](Self::switch).
+/// Volumes that no app can get before the switch.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Destination {
     role: String,
     choice: Choice,
     agent: Option<AgentProfile>,
-    volumes: Volumes,
+    volumes: Copies,
     /// True once the volumes may have data, so that they are never created again.
     is_sealed: bool,
     #[serde(skip)]
@@ -83,11 +86,10 @@ impl Destination {
         choice: Choice,
         cx: &mut Context,
     ) -> Destination {
-        let volumes = match selector {
-            Selector::Project { .. } => Volumes::Project(ProjectCopies::new(volumes)),
-            Selector::Instance { app, index } => {
-                Volumes::Instance(InstanceVolumes::new(app, *index, volumes, cx))
-            }
+        let volumes = if selector.has_views() {
+            Copies::Project(ProjectCopies::new(volumes))
+        } else {
+            Copies::Instance(InstanceCopies::new(selector, volumes, cx))
         };
         let rejections = Rejections::default();
         Destination {
@@ -107,8 +109,8 @@ impl Destination {
     /// Returns the ids in the order of the [`NewVolume`]s; `None` if a volume is missing.
     pub fn ids(&self, cx: &Context) -> Option<Vec<VolumeId>> {
         match &self.volumes {
-            Volumes::Project(copies) => copies.ids(cx),
-            Volumes::Instance(volumes) => volumes.ids(),
+            Copies::Project(copies) => copies.ids(cx),
+            Copies::Instance(volumes) => volumes.ids(cx),
         }
     }
 
@@ -118,7 +120,7 @@ impl Destination {
 
     /// Lets the new volumes grow with the volumes whose data they will get.
     pub fn follow(&mut self, data: &Data) {
-        if let Volumes::Project(copies) = &mut self.volumes {
+        if let Copies::Project(copies) = &mut self.volumes {
             copies.follow(&data.volumes);
         }
     }
@@ -137,8 +139,8 @@ impl Destination {
         };
 
         let is_reserved = match &self.volumes {
-            Volumes::Project(copies) => copies.are_reserved(data, agent, cx),
-            Volumes::Instance(volumes) => volumes.ids().is_some(),
+            Copies::Project(copies) => copies.are_reserved(data, agent, cx),
+            Copies::Instance(volumes) => volumes.ids(cx).is_some(),
         };
         let host = agent.name();
         (!is_reserved)
@@ -165,8 +167,8 @@ impl Destination {
     /// Returns the volumes and, unless the set `stays` on its agent, the resources of its apps.
     fn demand(&self, data: &Data, stays: bool) -> Demand {
         match &self.volumes {
-            Volumes::Project(copies) => copies.demand(&self.role, data, stays),
-            Volumes::Instance(volumes) => volumes.demand(data, stays),
+            Copies::Project(copies) => copies.demand(&self.role, data, stays),
+            Copies::Instance(volumes) => volumes.demand(data, stays),
         }
     }
 
@@ -183,8 +185,8 @@ impl Destination {
         };
         let demand = self.demand(&data, is_home(agent, &data));
         let outcome = match &mut self.volumes {
-            Volumes::Project(copies) => copies.reserve(offer, !self.is_sealed, parts.cx),
-            Volumes::Instance(volumes) => volumes.reserve(&demand, offer, parts.cx),
+            Copies::Project(copies) => copies.reserve(offer, !self.is_sealed, parts.cx),
+            Copies::Instance(volumes) => volumes.reserve(&demand, offer, parts.cx),
         };
         if let Err(mismatches) = outcome {
             self.rejections.record(agent, mismatches);
@@ -199,7 +201,7 @@ impl Destination {
         offers: &[Offer],
         view: View,
     ) -> Option<AgentProfile> {
-        let placements = selector.placements(view);
+        let placements = selection::placements(selector, view);
         let first = data.members.first().and_then(|(app, _)| placements.get(&app.id));
 
         let mut candidates = Vec::from_iter(offers);
@@ -207,15 +209,15 @@ impl Destination {
         // Another operation may have begun to fill the set since this operation has started.
         if let Choice::Any = self.choice
             && let Some(site) =
-                data.neighbours.first().map(|own| &own.agent).or(data.future_home.as_ref())
+                data.neighbours.first().map(|own| own.agent()).or(data.future_home.as_ref())
         {
             candidates.retain(|offer| offer.agent().id == site.id);
         }
 
         candidates.sort_by_cached_key(|offer| {
             let agent = offer.agent();
-            let joins_project = data.home().is_none()
-                && view.cx.volumes.has_project_on(selector.owner(), &agent.id);
+            let joins_project =
+                data.home().is_none() && view.cx.volumes.has_project_on(&selector.owner, &agent.id);
             let crowding = first.map(|placement| placement.crowding(agent));
             let (_, mem_mb) = offer.room();
             (
@@ -254,8 +256,8 @@ impl Destination {
 
         let demand = self.demand(data, stays);
         let mut further = match &self.volumes {
-            Volumes::Project(copies) => copies.check(demand, stays, offer, cx),
-            Volumes::Instance(volumes) => volumes.check(&demand, offer, cx),
+            Copies::Project(copies) => copies.check(demand, stays, offer, cx),
+            Copies::Instance(volumes) => volumes.check(&demand, offer, cx),
         };
         if !stays {
             let apps = data.apps().into_iter();
@@ -279,8 +281,8 @@ impl Destination {
 
         let apps = data.apps();
         let fits = match &self.volumes {
-            Volumes::Project(_) => true,
-            Volumes::Instance(volumes) => apps.first().is_some_and(|app| volumes.fit(app)),
+            Copies::Project(_) => true,
+            Copies::Instance(volumes) => apps.first().is_some_and(|app| volumes.fit(app)),
         };
         if !fits || apps.iter().any(|app| app.role != self.role) {
             return Err(OperationError::Changed);
@@ -293,7 +295,7 @@ impl Destination {
             return Err(OperationError::Unavailable(obstacle.to_string()));
         }
 
-        let placements = selector.placements(view);
+        let placements = selection::placements(selector, view);
         for app in apps {
             let Some(placement) = placements.get(&app.id) else { continue };
             if let Some(mismatch) = placement.check(agent, app.instances).first() {
@@ -308,49 +310,38 @@ impl Destination {
         Ok(())
     }
 
-    /// Gives the new volumes their names, and keeps the old volumes. No task may have the old
-    /// volumes.
-    pub fn switch(self, selector: &Selector, parts: &mut Parts) {
-        match (self.volumes, self.agent) {
-            (Volumes::Project(copies), _) => copies.make_current(parts.cx),
-            (Volumes::Instance(volumes), Some(agent)) => {
-                let old = selector.instance(parts.view()).map(|old| old.id.clone());
-                let new = volumes.reservation(self.role.clone(), agent);
-                let cx = &mut *parts.cx;
+    /// Gives persistent volumes that have got their names an instance, in the place of `old`.
+    pub fn replace_instance(self, old: Option<InstanceId>, parts: &mut Parts) {
+        let Copies::Instance(volumes) = self.volumes else { return };
+        let new = volumes.instance();
+        let cx = &mut *parts.cx;
 
-                parts
-                    .workloads
-                    .change(selector.owner(), |own| own.switch_volumes(old.as_ref(), new, cx));
-                if let Some(old) = old {
-                    retired_reservations::add(old, self.role, cx);
-                }
-            }
-            (Volumes::Instance(_), None) => {}
+        parts.workloads.change(&new.app, |own| own.switch_volumes(old.as_ref(), new, cx));
+        if let Some(old) = old {
+            retired_reservations::add(old, self.role, cx);
         }
     }
 
     /// Deletes the volumes, on which no app has run.
     pub fn discard(self, cx: &mut Context) {
-        match (self.volumes, self.agent) {
-            (Volumes::Project(copies), _) => copies.discard(cx),
-            (Volumes::Instance(volumes), Some(agent)) => volumes.discard(self.role, agent, cx),
-            (Volumes::Instance(_), None) => {}
-        }
-    }
-
-    /// Keeps the volumes after a restore of the masters, because apps may have run on them since.
-    /// The projects' volumes have become rivals already.
-    pub fn keep(self, cx: &mut Context) {
-        // If no offer had shown the volumes yet, only an inventory can tell whether they exist.
-        if let (Volumes::Instance(volumes), Some(agent)) = (self.volumes, self.agent)
-            && volumes.ids().is_some()
-        {
-            let copy = volumes.reservation(self.role, agent);
-            cx.kept.keep(KeptReservation { is_doubtful: true, ..copy }, &mut cx.store);
+        match self.volumes {
+            Copies::Project(copies) => copies.discard(cx),
+            Copies::Instance(volumes) => volumes.discard(cx),
         }
     }
 }
 
 fn is_home(agent: &AgentProfile, data: &Data) -> bool {
     data.home().is_some_and(|home| home.id == agent.id)
+}
+
+/// Fails unless a project may have a second volume for each selected name.
+pub(super) fn check_count(
+    selector: &Selector,
+    volumes: &VolumeTable,
+) -> Result<(), OperationError> {
+    if selector.has_views() && !volumes.has_room_for(&selector.owner, selector.keys.len()) {
+        return Err(OperationError::ProjectFull(selector.owner.clone()));
+    }
+    Ok(())
 }

@@ -42,7 +42,7 @@ pub enum OperationError {
     NoVolumes(PathId),
     #[error("the {kind} {id} already works on these volumes; wait until it ends, or cancel it")]
     Busy { kind: OperationKind, id: String },
-    /// A volume is locked, contested or being created, or its new agent cannot start tasks.
+    /// The new agent cannot start tasks.
     #[error("{0}")]
     Unavailable(String),
     #[error(

@@ -6,19 +6,20 @@ use mezzo_apps_model::backup::{
     DataSet, ForgetBackups, InspectBackups, OperationKind, OperationPhase, RoleStorage,
     StartBackup, StartMove, StartRestore, StartTransfer,
 };
-use mezzo_apps_model::{BackupPolicy, PathId, VolumeKey};
+use mezzo_apps_model::{BackupPolicy, PathId};
 use mezzo_backups::{Action, Keep, Kind, Repository};
 use mezzo_types::{top_level_role, validate_role};
 
 use super::data::Data;
 use super::destination::is_named;
 use super::restoration::Restoration;
-use super::selector::Selector;
+use super::selection;
 use super::set_work::{BackupSettings, Purpose, SetWork, choice_for_move};
 use super::transfer::plan_transfer;
 use super::work::{Access, Work};
 use super::{OperationError, Operations, View};
-use crate::{Error, VolumeStanding, tenant};
+use crate::{Error, tenant};
+use mezzo_apps_volumes::Selector;
 
 /// Maximum number of a team's running operations that have no volumes. The number of volumes limits
 /// the other operations.
@@ -147,11 +148,11 @@ impl Planner<'_> {
     }
 
     fn back_up(&self, id: &PathId, request: &StartBackup) -> Result<Vec<PlannedOperation>, Error> {
-        self.check_rivals(id, request.volume.as_deref(), None)?;
+        self.check_conflicts(id, request.volume.as_deref(), None)?;
 
         let mut orders = Vec::new();
         for (selector, data) in self.select(id, request.volume.as_deref()) {
-            let policy = self.operations.schedules.policy(&data, self.view.cx);
+            let policy = self.operations.schedules.policy(&data);
             let mut settings = settings_of(policy.as_ref(), Kind::Manual);
             settings.mode = request.mode.unwrap_or(settings.mode);
 
@@ -228,7 +229,7 @@ impl Planner<'_> {
         let StartMove { volume, from, to } = request;
         let is_on = |data: &Data, name: &str| data.home().is_some_and(|home| is_named(home, name));
 
-        self.check_rivals(id, volume.as_deref(), from.as_deref())?;
+        self.check_conflicts(id, volume.as_deref(), from.as_deref())?;
         let mut sets = self.select(id, volume.as_deref());
         if let Some(from) = from {
             sets.retain(|(_, data)| is_on(data, from));
@@ -266,44 +267,38 @@ impl Planner<'_> {
 
     /// Fails if a request covers a contested volume. The data of a set omits such a volume and its
     /// agent, so the request would succeed without it.
-    fn check_rivals(
+    fn check_conflicts(
         &self,
         id: &PathId,
         name: Option<&str>,
         agent: Option<&str>,
-    ) -> Result<(), OperationError> {
+    ) -> Result<(), Error> {
         let View { sets, workloads, cx } = self.view;
         let of_project = cx.volumes.of_project(&id.parent().unwrap_or_default());
         let mounted = of_project.filter(|volume| sets.users(volume).contains(id));
+        let views = cx.volumes.views_within(id).chain(mounted);
 
-        let rival = cx.volumes.within(id).chain(mounted).find(|volume| {
-            volume.standing == VolumeStanding::Rival
-                && name.is_none_or(|name| volume.key.to_string() == name)
-                && agent.is_none_or(|agent| is_named(&volume.agent, agent))
-        });
-        let contest = workloads.within(id).flat_map(|own| own.contests(cx)).find(|contest| {
-            let key = contest.first.key();
-            let mut keys = contest
-                .first
-                .disks
-                .iter()
-                .map(|disk| VolumeKey { name: disk.name.clone(), ..key.clone() });
-            name.is_none_or(|name| keys.any(|key| key.to_string() == name))
-                && agent.is_none_or(|agent| contest.agents().any(|own| is_named(own, agent)))
-        });
+        let conflicts = workloads.within(id).flat_map(|own| cx.volumes.conflicts_of(own.app()));
+        let resources = conflicts.flat_map(|conflict| cx.volumes.companions(conflict.first()));
 
-        let of_project = rival.and_then(|rival| cx.volumes.doubt(&rival.key));
-        match of_project.or_else(|| Some(contest?.wait())) {
-            Some(doubt) => Err(OperationError::Unavailable(doubt.to_string())),
-            None => Ok(()),
-        }
+        let mut named = views
+            .chain(resources)
+            .filter(|volume| name.is_none_or(|name| volume.key().to_string() == name));
+        let covered = named.find_map(|volume| {
+            let conflict = cx.volumes.conflict(volume)?;
+            let is_covered =
+                agent.is_none_or(|agent| conflict.agents().any(|own| is_named(own, agent)));
+            is_covered.then_some(conflict)
+        });
+        covered.map_or(Ok(()), |conflict| Err(conflict.refusal().into()))
     }
 
     fn select(&self, id: &PathId, volume: Option<&str>) -> Vec<(Selector, Data)> {
         let mut sets = Vec::new();
-        for selector in Selector::within(id, self.view) {
+        for selector in selection::within(id, self.view) {
             let data = Data::of(&selector, self.view);
-            if volume.is_none_or(|name| data.volumes.iter().any(|own| own.key.to_string() == name))
+            if volume
+                .is_none_or(|name| data.volumes.iter().any(|own| own.key().to_string() == name))
             {
                 sets.push((selector, data));
             }

@@ -13,11 +13,12 @@ use mezzo_backups::{Repository, SavedVolume, Snapshot};
 use serde::{Deserialize, Serialize};
 
 use super::data::{Data, VOLUMES_MAX, check_agent_of};
-use super::destination::{Choice, NewVolume};
-use super::selector::Selector;
+use super::destination::{Choice, NewVolume, check_count};
+use super::selection;
 use super::{OperationError, View};
 use crate::sets::INITIAL_SIZE_MB;
 use crate::{Error, VolumeId};
+use mezzo_apps_volumes::Selector;
 
 /// The size of a restored volume, in percent of its data. A fuller volume would grow at once.
 const SIZE_PERCENT: u64 = 130;
@@ -50,7 +51,7 @@ impl Restoration {
 
         let data = Data::of(&selector, view);
         let mut set = data.describe(&selector);
-        set.volumes = restoration.keys(selector.owner()).map(|key| key.to_string()).collect();
+        set.volumes = restoration.keys(&selector.owner).map(|key| key.to_string()).collect();
         if data.volumes.is_empty() {
             let defined = data.members.first().map(|(app, _)| app.role.clone());
             let role = defined.or_else(|| request.role.clone());
@@ -102,10 +103,10 @@ impl Restoration {
         if self.repository.owner().is_some_and(|owner| self.snapshot.origin.apps == [owner]) {
             return select_instance(app.map(AsRef::as_ref), &keys);
         }
-        if app.is_some_and(|app| app.is_resident()) {
+        if app.is_some_and(|app| app.persistent_volumes().next().is_some()) {
             return Err(OperationError::NeedsProject(id.clone()));
         }
-        Ok(Selector::Project { project, keys })
+        Ok(Selector::of_project(&project, keys))
     }
 
     /// Checks that the restore can begin now. Returns the volumes to create, and their agents.
@@ -118,7 +119,7 @@ impl Restoration {
         let data = Data::of(selector, view);
         data.check_access(selector, view)?;
 
-        let tasks = selector.tasks(view);
+        let tasks = selection::tasks(selector, view);
         if let Some(writer) = tasks.iter().find(|user| user.is_suspect() || user.is_out_of_touch())
         {
             let host = writer.agent.name().to_owned();
@@ -126,18 +127,15 @@ impl Restoration {
         }
 
         let mut volumes = Vec::new();
-        for (key, saved) in self.keys(selector.owner()).zip(&self.snapshot.volumes) {
-            let fixed_mb = match selector {
-                Selector::Project { .. } => fixed_size_in_project(&key, role, saved, view)?,
-                Selector::Instance { .. } => persistent_size(&key, &data),
+        for (key, saved) in self.keys(&selector.owner).zip(&self.snapshot.volumes) {
+            let fixed_mb = if selector.has_views() {
+                fixed_size_in_project(&key, role, saved, view)?
+            } else {
+                persistent_size(&key, &data)
             };
             volumes.push(new_volume(key, saved, fixed_mb)?);
         }
-        if let Selector::Project { project, keys } = selector
-            && !view.cx.volumes.has_room_for(project, keys.len())
-        {
-            return Err(OperationError::ProjectFull(project.clone()).into());
-        }
+        check_count(selector, &view.cx.volumes)?;
 
         let choice = self.choose(&data, !tasks.is_empty())?;
         Ok((volumes, choice))
@@ -154,12 +152,12 @@ impl Restoration {
             });
         };
 
-        check_agent_of(&data.neighbours, &first.agent)?;
-        if named.is_some_and(|choice| !choice.allows(&first.agent)) {
-            let host = first.agent.name().to_owned();
-            return Err(OperationError::Split { key: first.key.clone(), host });
+        check_agent_of(&data.neighbours, first.agent())?;
+        if named.is_some_and(|choice| !choice.allows(first.agent())) {
+            let host = first.agent().name().to_owned();
+            return Err(OperationError::Split { key: first.key().clone(), host });
         }
-        Ok(Choice::Only(first.agent.clone()))
+        Ok(Choice::Only(first.agent().clone()))
     }
 }
 
@@ -175,7 +173,7 @@ fn select_instance(
 
     match app {
         Some(app) if names == app.persistent_volumes().map(|(name, _)| &**name).collect() => {
-            Ok(Selector::Instance { app: app.id.clone(), index })
+            Ok(Selector::of_instance(app, index))
         }
         _ => Err(OperationError::NeedsPersistentVolumes(Vec::from_iter(names).join(", "))),
     }
@@ -194,11 +192,11 @@ fn fixed_size_in_project(
     let mut uses = Vec::new();
     for app in view.sets.of_project(project).iter().flat_map(|set| set.apps()) {
         let mounts = app.mounts().iter().filter(|mount| mount.name == *name);
-        uses.extend(mounts.map(|mount| (&app.role, mount.per_replica, mount.size)));
+        uses.extend(mounts.map(|mount| (app.role.as_str(), mount.per_replica, mount.size)));
     }
     for volume in view.cx.volumes.of_project(project) {
-        if volume.key.name == *name && volume.claims_name() {
-            uses.push((&volume.role, volume.key.index.is_some(), volume.fixed_mb));
+        if volume.key().name == *name && volume.claims_name() {
+            uses.push((volume.role(), volume.key().index.is_some(), volume.fixed_mb()));
         }
     }
 
@@ -216,7 +214,7 @@ fn fixed_size_in_project(
 fn persistent_size(key: &VolumeKey, data: &Data) -> Option<u64> {
     let definitions = data.members.iter().flat_map(|(app, _)| app.persistent_volumes());
     let defined = definitions.filter(|(name, _)| **name == key.name).map(|(_, own)| own.size);
-    let existing = data.volumes.iter().filter(|own| own.key == *key).map(|own| own.size_mb);
+    let existing = data.volumes.iter().filter(|own| own.key() == key).map(|own| own.size_mb());
     defined.chain(existing).max()
 }
 

@@ -10,13 +10,13 @@ use std::time::Duration;
 
 use mezzo_apps_model::backup::{Backup, FailedBackup};
 use mezzo_apps_model::{App, BackupPolicy, PathId, Timestamp};
+use mezzo_apps_volumes::VolumeHistory;
 use mezzo_backups::Keep;
 
 use super::data::Data;
 use crate::catalog::within;
 use crate::context::Context;
 use crate::timers::Timer;
-use crate::volume_history::VolumeHistory;
 
 /// Longest time between two reviews of a schedule. Timers are monotonic, the wall clock can jump,
 /// and a set can appear or become available at any time.
@@ -86,9 +86,9 @@ impl Schedules {
 
     /// Returns the policy of a set. It keeps the snapshots that the set's former apps have kept, so
     /// that a renamed or removed app lets no snapshot expire.
-    pub fn policy(&self, data: &Data, cx: &Context) -> Option<BackupPolicy> {
+    pub fn policy(&self, data: &Data) -> Option<BackupPolicy> {
         let defined = self.defined_policy(data)?;
-        let stored = data.volumes.iter().filter_map(|volume| cx.histories.get(&volume.id).keep);
+        let stored = data.volumes.iter().filter_map(|volume| volume.history().keep);
         Some(BackupPolicy { keep: stored.fold(defined.keep, Keep::union), ..defined })
     }
 
@@ -107,11 +107,11 @@ impl Schedules {
         let changed = self.new_retentions.get(owner);
         let is_changed =
             changed.is_some_and(|ids| data.apps().iter().any(|app| ids.contains(&app.id)));
-        let policy = if is_changed { self.defined_policy(data) } else { self.policy(data, cx) };
+        let policy = if is_changed { self.defined_policy(data) } else { self.policy(data) };
         let keep = policy.map(|policy| policy.keep);
 
         for volume in &data.volumes {
-            cx.histories.edit(&volume.id, &mut cx.store, |history| {
+            cx.volumes.edit_history(volume.id(), |history| {
                 let since = history.scheduled_since.map_or(time, |since| since.min(time));
                 history.scheduled_since = keep.is_some().then_some(since);
                 history.keep = keep.or(history.keep);
@@ -127,8 +127,8 @@ pub(super) struct BackupRecord {
 }
 
 impl BackupRecord {
-    pub fn of(data: &Data, time: Timestamp, cx: &Context) -> BackupRecord {
-        let histories = data.volumes.iter().map(|volume| cx.histories.get(&volume.id));
+    pub fn of(data: &Data, time: Timestamp) -> BackupRecord {
+        let histories = data.volumes.iter().map(|volume| volume.history().clone());
         BackupRecord { histories: histories.collect(), time }
     }
 
@@ -198,8 +198,10 @@ mod tests {
     fn backed_up(time: &str) -> VolumeHistory {
         let id = SnapshotId::from_random(1);
         let backup = Backup { id, time: at(time), bytes: 0, added_bytes: 0, warning: None };
-        let scheduled_since = Some(at("01T12:00"));
-        VolumeHistory { scheduled_since, last_backup: Some(backup), ..VolumeHistory::default() }
+        let mut history = VolumeHistory::default();
+        history.scheduled_since = Some(at("01T12:00"));
+        history.last_backup = Some(backup);
+        history
     }
 
     #[test]
@@ -216,8 +218,10 @@ mod tests {
     #[test]
     fn only_a_backup_that_disturbed_no_app_is_repeated_early() {
         for (may_retry, next) in [(true, "03T02:46"), (false, "04T02:30")] {
-            let last_failure = Some(FailedBackup { time: at("03T02:31"), reason: String::new() });
-            let history = VolumeHistory { last_failure, may_retry, ..backed_up("02T02:31") };
+            let mut history = backed_up("02T02:31");
+            history.last_failure =
+                Some(FailedBackup { time: at("03T02:31"), reason: String::new() });
+            history.may_retry = may_retry;
             let record = BackupRecord { histories: vec![history], time: at("03T02:32") };
 
             assert_eq!(record.next_time(&nightly()), Some(at(next)));

@@ -28,10 +28,10 @@ use mezzo_types::AgentId;
 use serde::{Deserialize, Serialize};
 
 use super::data::Data;
-use super::destination::{Choice, Destination, NewVolume};
+use super::destination::{Choice, Destination, NewVolume, check_count};
 use super::restoration::Restoration;
 use super::saved_definitions::SavedDefinitions;
-use super::selector::Selector;
+use super::selection;
 use super::standstill::Standstill;
 use super::step_run::StepResult;
 use super::stop_checks::{StopCheckOutcome, StopChecks};
@@ -41,7 +41,8 @@ use super::wait::OperationWait;
 use super::{OperationError, Parts, View};
 use crate::context::Context;
 use crate::offer::Offer;
-use crate::{Error, StopAnswer, StopCheck, VolumeId, successors};
+use crate::{Error, StopAnswer, StopCheck, VolumeId};
+use mezzo_apps_volumes::Selector;
 
 /// Size of a set below which a loss causes no warning, because a few files decide that size.
 const LOSS_BYTES_MIN: u64 = 1 << 20;
@@ -179,7 +180,8 @@ impl SetWork {
         if self.kind() == OperationKind::Restore
             && Data::of(&self.selector, parts.view()).volumes.is_empty()
         {
-            self.standstill.lock(&self.selector, OperationKind::Restore, parts.cx);
+            // A refusal also fails the restore when it begins.
+            _ = self.standstill.lock(&self.selector, OperationKind::Restore, parts.cx);
         }
     }
 
@@ -218,28 +220,26 @@ impl SetWork {
         parts: &mut Parts,
     ) -> Result<(), Error> {
         // The set may have grown while the operation was queued.
-        if let Selector::Project { keys, .. } = &mut self.selector {
-            keys.extend(queued.neighbours.into_iter().map(|volume| volume.key));
-        }
+        self.selector.keys.extend(queued.neighbours.iter().map(|volume| volume.key().clone()));
         let data = Data::of(&self.selector, parts.view());
         data.check_source(&self.selector, parts.view())?;
 
         // The request was authorized for one role.
-        if data.volumes.iter().any(|volume| volume.role != set.role) {
+        if data.volumes.iter().any(|volume| volume.role() != set.role) {
             return Err(OperationError::Changed.into());
         }
 
         let home = data.home().ok_or(OperationError::Changed)?;
         *set = data.describe(&self.selector);
-        self.volumes = data.volumes.iter().map(|volume| volume.describe(parts.cx)).collect();
+        self.volumes = data.volumes.iter().map(|volume| volume.for_snapshot()).collect();
         self.source = Some(SourceVolumes { agent: home.clone(), ids: data.ids() });
 
         if let Purpose::Move(to) = &self.purpose {
             let choice = choice_for_move(to.as_deref(), &data, &self.selector, parts.cx)?;
             let volumes = data.volumes.iter().map(|old| NewVolume {
-                key: old.key.clone(),
-                size_mb: old.size_mb,
-                fixed_mb: old.fixed_mb,
+                key: old.key().clone(),
+                size_mb: old.size_mb(),
+                fixed_mb: old.fixed_mb(),
             });
             self.destination = Some(Destination::new(
                 &self.selector,
@@ -286,6 +286,7 @@ impl SetWork {
         (phase, site): (OperationPhase, usize),
         view: View,
     ) -> Option<TaskSpec> {
+        let grant = view.cx.grants().for_copy(&self.selector).ok()?;
         let is_target =
             site > 0 || matches!(phase, OperationPhase::Prefilling | OperationPhase::Restoring);
         let ids = if is_target {
@@ -294,15 +295,16 @@ impl SetWork {
             self.source.as_ref()?.ids.clone()
         };
         let Some(storage) = &self.storage else {
-            return Some(TaskSpec::idle(&self.volumes, ids, is_target));
+            return Some(TaskSpec::idle(&grant, &self.volumes, ids, is_target));
         };
 
         let repository = match &self.purpose {
             Purpose::Restore(restoration) => restoration.repository.clone(),
             _ => Repository::of(set.owner.as_str()),
         };
-        let mut spec =
-            TaskSpec::step(storage, repository, self.action(id, set, phase, view.cx)?, ids);
+        let action = self.action(id, set, phase, view.cx)?;
+        let idle = TaskSpec::idle(&grant, action.mounts(), ids, action.writes_volumes());
+        let mut spec = idle.with_step(storage, repository, action);
         spec.is_standstill = self.standstill.is_in_effect();
 
         if let (OperationPhase::Snapshotting, Purpose::Backup(settings)) = (phase, &self.purpose)
@@ -389,14 +391,14 @@ impl SetWork {
 
     /// Checks that no other request has taken the operation's volumes.
     fn verify(&self, phase: OperationPhase, data: &Data, view: View) -> Result<(), Error> {
-        self.selector.check_holds(view)?;
+        drop(view.cx.grants().for_copy(&self.selector)?);
 
         let has_source = self.source.as_ref().is_none_or(|source| source.ids == data.ids());
         let has_destination = phase == OperationPhase::Reserving
             || self.destination.as_ref().is_none_or(|new| new.ids(view.cx).is_some());
         let has_intruder = phase != OperationPhase::Stopping
             && self.standstill.is_in_effect()
-            && !self.selector.tasks(view).is_empty();
+            && !selection::tasks(&self.selector, view).is_empty();
 
         if has_source && has_destination && !has_intruder {
             return Ok(());
@@ -431,7 +433,7 @@ impl SetWork {
         let has_client = std::mem::take(&mut self.has_client);
         let mut checks = std::mem::take(&mut self.checks);
         let view = parts.view();
-        let tasks = self.selector.tasks(view);
+        let tasks = selection::tasks(&self.selector, view);
         if let Some(silent) = tasks.iter().find(|user| user.is_suspect() || user.is_out_of_touch())
         {
             return Ok(Some(OperationWait::Silent(silent.agent.name().to_owned())));
@@ -487,7 +489,7 @@ impl SetWork {
             }
 
             let kind = self.kind();
-            self.standstill.lock(&self.selector, kind, parts.cx);
+            self.standstill.lock(&self.selector, kind, parts.cx)?;
             self.standstill.begin(awaited, parts.cx.time());
         }
 
@@ -538,7 +540,7 @@ impl SetWork {
             OperationPhase::Snapshotting => {
                 self.snapshot = report.pass.unwrap_or_default();
                 if self.kind() == OperationKind::Backup || is_on(Bug::RestartsBeforeSwitch) {
-                    self.downtime = self.standstill.end(&self.selector, parts).or(pause);
+                    self.downtime = self.standstill.end(&self.selector, parts.cx).or(pause);
                 }
             }
             OperationPhase::Committing => {
@@ -556,7 +558,7 @@ impl SetWork {
         }
 
         if self.phases().ends_with(&[phase, OperationPhase::Starting]) {
-            self.switch(&set.role, storages, parts)?;
+            self.switch(storages, parts)?;
         }
         Ok(())
     }
@@ -583,7 +585,7 @@ impl SetWork {
         }
 
         let ids = self.source.as_ref().map_or(&[][..], |source| &source.ids[..]);
-        let earlier = ids.iter().filter_map(|id| cx.histories.get(id).last_backup);
+        let earlier = ids.iter().filter_map(|id| cx.volumes.get(id)?.history().last_backup.clone());
         let loss = earlier.max_by_key(|old| old.bytes).and_then(|old| loss_warning(&old, &backup));
 
         let warnings = [loss, backup.warning, omission, self.pause_reason.clone()];
@@ -591,7 +593,7 @@ impl SetWork {
         backup.warning = (!warnings.is_empty()).then(|| warnings.join("; "));
 
         for id in ids {
-            cx.histories.edit(id, &mut cx.store, |history| {
+            cx.volumes.edit_history(id, |history| {
                 history.last_backup = Some(backup.clone());
                 history.last_failure = None;
             });
@@ -600,33 +602,34 @@ impl SetWork {
     }
 
     /// Gives the apps the new volumes, if there are any. No way leads back from here.
-    fn switch(&mut self, role: &str, storages: &Storages, parts: &mut Parts) -> Result<(), Error> {
+    fn switch(&mut self, storages: &Storages, parts: &mut Parts) -> Result<(), Error> {
         let Some(destination) = &self.destination else { return Ok(()) };
         destination.check_switch(&self.selector, parts.view())?;
         let ids = destination.ids(parts.cx).ok_or(OperationError::Changed)?;
 
+        let grant = parts.cx.grants().for_switch(&self.selector)?;
+        let old = selection::holder(&self.selector, parts.view()).map(|old| old.id.clone());
+
         let cx = &mut *parts.cx;
-        for (old, new) in self.source.iter().flat_map(|source| &source.ids).zip(&ids) {
-            cx.histories.pass_on(old, new, &mut cx.store);
-        }
         if let Purpose::Restore(restoration) = &self.purpose {
             self.backup = Some(restoration.backup());
             // The snapshots of another project are no backups of this project.
-            let is_own = restoration.repository == Repository::of(self.selector.owner().as_str())
+            let is_own = restoration.repository == Repository::of(self.selector.owner.as_str())
                 && self.has_current_storage(storages);
             for id in &ids {
-                cx.histories.edit(id, &mut cx.store, |new| {
-                    new.is_chosen = true;
-                    new.last_backup = is_own.then(|| restoration.backup());
-                });
-                successors::rule_out(id, role, cx);
+                cx.volumes
+                    .edit_history(id, |new| new.last_backup = is_own.then(|| restoration.backup()));
             }
+            cx.volumes.finish_filling(grant, &ids, true, cx.last_restore.open_since());
+        } else {
+            let sources = self.source.as_ref().map_or(&[][..], |source| &source.ids[..]);
+            cx.volumes.finish_move(grant, sources, &ids);
         }
 
         if let Some(destination) = self.destination.take() {
-            destination.switch(&self.selector, parts);
+            destination.replace_instance(old, parts);
         }
-        self.downtime = self.standstill.end(&self.selector, parts);
+        self.downtime = self.standstill.end(&self.selector, parts.cx);
 
         // The former data or machine may have caused the failures.
         for app in Data::of(&self.selector, parts.view()).app_ids() {
@@ -652,7 +655,7 @@ impl SetWork {
             let is_unnoticed = phase == OperationPhase::Uploading
                 || (phase == OperationPhase::Stopping && !self.standstill.has_begun());
             for id in Data::of(&self.selector, parts.view()).ids() {
-                parts.cx.histories.edit(&id, &mut parts.cx.store, |history| {
+                parts.cx.volumes.edit_history(&id, |history| {
                     history.last_failure = Some(failure.clone());
                     history.may_retry = is_unnoticed && !is_cancelled;
                 });
@@ -680,7 +683,7 @@ impl SetWork {
 
     /// Lets the apps start again.
     pub fn unlock(&mut self, parts: &mut Parts) {
-        self.downtime = self.standstill.end(&self.selector, parts).or(self.downtime);
+        self.downtime = self.standstill.end(&self.selector, parts.cx).or(self.downtime);
     }
 
     /// Adds the figures of this work to the description of its operation.
@@ -719,11 +722,7 @@ pub(super) fn choice_for_move(
     cx: &Context,
 ) -> Result<Choice, OperationError> {
     let home = data.home().ok_or(OperationError::Changed)?;
-    if let Selector::Project { project, keys } = selector
-        && !cx.volumes.has_room_for(project, keys.len())
-    {
-        return Err(OperationError::ProjectFull(project.clone()));
-    }
+    check_count(selector, &cx.volumes)?;
 
     let choice = to.map_or_else(|| Choice::Except(home.clone()), |to| Choice::Named(to.to_owned()));
     if choice.allows(home) {

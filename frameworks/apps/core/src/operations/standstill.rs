@@ -4,14 +4,16 @@ use std::time::Duration;
 
 use mezzo_apps_model::backup::OperationKind;
 use mezzo_apps_model::{PathId, Seconds, Timestamp};
+use mezzo_apps_volumes::VolumeRefusal;
 use serde::{Deserialize, Serialize};
 
-use super::selector::Selector;
+use super::selection;
 use super::wait::OperationWait;
 use super::{Parts, View};
 use crate::context::Context;
 use crate::workload::Workload;
 use crate::{Goal, Instance};
+use mezzo_apps_volumes::Selector;
 
 #[derive(Default, Serialize, Deserialize)]
 pub(super) struct Standstill {
@@ -33,24 +35,22 @@ impl Standstill {
     }
 
     /// Keeps new tasks away from the volumes, and lets the running tasks continue.
-    pub fn lock(&mut self, selector: &Selector, kind: OperationKind, cx: &mut Context) {
+    pub fn lock(
+        &mut self,
+        selector: &Selector,
+        kind: OperationKind,
+        cx: &mut Context,
+    ) -> Result<(), VolumeRefusal> {
+        let grant = cx.grants().for_copy(selector)?;
+        cx.volumes.lock(&grant, kind);
         self.is_locked = true;
-        match selector {
-            Selector::Project { keys, .. } => {
-                for key in keys {
-                    cx.volumes.set_standstill(key, Some(kind));
-                }
-            }
-            Selector::Instance { app, index } => {
-                cx.locked_instances.insert((app.clone(), *index));
-            }
-        }
+        Ok(())
     }
 
     /// Takes the lock again that a former leader had.
     pub fn resume(&mut self, selector: &Selector, kind: OperationKind, cx: &mut Context) {
         if self.is_locked {
-            self.lock(selector, kind, cx);
+            cx.volumes.restore_lock(selector, kind);
         }
     }
 
@@ -66,7 +66,7 @@ impl Standstill {
         kind: OperationKind,
         parts: &mut Parts,
     ) -> Option<OperationWait> {
-        let tasks = selector.obstacles(kind, parts.view());
+        let tasks = selection::obstacles(selector, kind, parts.view());
         let slowest = tasks.iter().max_by_key(|user| time_to_stop(user))?;
         let wait =
             OperationWait::Stop { app: slowest.id.app.clone(), grace: time_to_stop(slowest) };
@@ -79,23 +79,12 @@ impl Standstill {
     }
 
     /// Lets tasks start again. Returns the time for which they were stopped.
-    pub fn end(&mut self, selector: &Selector, parts: &mut Parts) -> Option<Seconds> {
+    pub fn end(&mut self, selector: &Selector, cx: &mut Context) -> Option<Seconds> {
         if !std::mem::take(&mut self.is_locked) {
             return None;
         }
 
-        let cx = &mut *parts.cx;
-        match selector {
-            Selector::Project { keys, .. } => {
-                for key in keys {
-                    cx.volumes.set_standstill(key, None);
-                }
-            }
-            Selector::Instance { app, index } => {
-                cx.locked_instances.remove(&(app.clone(), *index));
-                parts.workloads.change(app, |own| cx.engine.demands.revive(&own.app().role));
-            }
-        }
+        cx.volumes.unlock(selector);
         self.began_at.map(|began_at| Seconds(cx.time().since(began_at)))
     }
 

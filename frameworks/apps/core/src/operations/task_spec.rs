@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use mezzo_apps_model::backup::RoleStorage;
+use mezzo_apps_volumes::{Copying, Grant};
 use mezzo_backups::{Action, Repository, Step, Volume};
 use mezzo_proto::v1;
 use mezzo_toolkit::{Allocation, Demand};
@@ -53,39 +54,48 @@ pub(super) struct TaskSpec {
 }
 
 impl TaskSpec {
-    /// Describes a step. `ids` belong to the [mounts](Action::mounts) of `action`.
-    pub fn step(
+    /// Describes a task without volumes.
+    pub fn empty() -> TaskSpec {
+        TaskSpec {
+            step: None,
+            mounts: Vec::new(),
+            mode: Mode::Ro,
+            pause: None,
+            definitions: String::new(),
+            is_standstill: false,
+        }
+    }
+
+    /// Lets the task run a step. It must have the [mounts](Action::mounts) of `action`.
+    pub fn with_step(
+        self,
         storage: &RoleStorage,
         repository: Repository,
         action: Action,
-        ids: Vec<VolumeId>,
     ) -> TaskSpec {
-        let idle = TaskSpec::idle(action.mounts(), ids, action.writes_volumes());
         let step = Step { storage: storage.storage.clone(), repository, action };
-        TaskSpec { step: Some((step, storage.clone())), ..idle }
+        TaskSpec { step: Some((step, storage.clone())), ..self }
     }
 
     /// Describes a task that waits with the whole of `volumes` mounted.
-    pub fn idle(volumes: &[Volume], ids: Vec<VolumeId>, writes: bool) -> TaskSpec {
+    pub fn idle(
+        grant: &Grant<Copying>,
+        volumes: &[Volume],
+        ids: Vec<VolumeId>,
+        writes: bool,
+    ) -> TaskSpec {
         let mounts = volumes.iter().zip(ids).map(|(volume, id)| TaskMount {
             id,
             path: volume.path(),
             is_fixed: volume.fixed_mb.is_some(),
             is_whole: true,
         });
-        TaskSpec::with_mounts(mounts.collect(), writes)
+        TaskSpec::with_mounts(grant, mounts.collect(), writes)
     }
 
     /// Describes a task that waits with these mounts.
-    pub fn with_mounts(mounts: Vec<TaskMount>, writes: bool) -> TaskSpec {
-        TaskSpec {
-            step: None,
-            mounts,
-            mode: if writes { Mode::Rw } else { Mode::Ro },
-            pause: None,
-            definitions: String::new(),
-            is_standstill: false,
-        }
+    pub fn with_mounts(_: &Grant<Copying>, mounts: Vec<TaskMount>, writes: bool) -> TaskSpec {
+        TaskSpec { mounts, mode: if writes { Mode::Rw } else { Mode::Ro }, ..TaskSpec::empty() }
     }
 
     pub fn demand(role: &str, is_idle: bool) -> Demand {

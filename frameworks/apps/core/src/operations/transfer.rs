@@ -29,7 +29,7 @@ pub use self::request::TransferError;
 pub(super) use self::request::plan_transfer;
 use super::data::Data;
 use super::destination::{Choice, Destination, NewVolume};
-use super::selector::Selector;
+use super::selection;
 use super::standstill::Standstill;
 use super::task_spec::{TaskMount, TaskSpec};
 use super::wait::OperationWait;
@@ -37,7 +37,8 @@ use super::{OperationError, Parts, View};
 use crate::context::Context;
 use crate::offer::Offer;
 use crate::sets::INITIAL_SIZE_MB;
-use crate::{Error, VolumeId, successors};
+use crate::{Error, VolumeId};
+use mezzo_apps_volumes::Selector;
 
 /// The path of the volume in the task.
 const PATH: &str = "/volume";
@@ -62,7 +63,7 @@ impl TransferWork {
     }
 
     pub fn selector(&self) -> Selector {
-        Selector::Project { project: self.key.project.clone(), keys: [self.key.clone()].into() }
+        Selector::of_project(&self.key.project, [self.key.clone()].into())
     }
 
     pub fn phases(&self) -> &'static [OperationPhase] {
@@ -73,11 +74,11 @@ impl TransferWork {
     }
 
     /// Locks the volume, in the round of the request.
-    pub fn begin(&mut self, role: &str, parts: &mut Parts) {
+    pub fn begin(&mut self, role: &str, parts: &mut Parts) -> Result<(), Error> {
         let selector = self.selector();
-        self.standstill.lock(&selector, self.direction.into(), parts.cx);
+        self.standstill.lock(&selector, self.direction.into(), parts.cx)?;
         if self.direction == Direction::Export {
-            return;
+            return Ok(());
         }
 
         let home = Data::of(&selector, parts.view()).home().cloned();
@@ -85,6 +86,7 @@ impl TransferWork {
         let new = NewVolume { key: self.key.clone(), size_mb, fixed_mb: self.fixed_mb };
         let choice = home.map_or(Choice::Any, Choice::Only);
         self.destination = Some(Destination::new(&selector, role, vec![new], choice, parts.cx));
+        Ok(())
     }
 
     /// Continues the work of a former leader.
@@ -106,9 +108,10 @@ impl TransferWork {
             Direction::Import => self.new_volume(cx)?,
             Direction::Export => self.current.clone()?.0,
         };
+        let grant = cx.grants().for_copy(&self.selector()).ok()?;
         let is_fixed = self.fixed_mb.is_some();
         let mount = TaskMount { id, path: PATH.to_owned(), is_fixed, is_whole: false };
-        Some(TaskSpec::with_mounts(vec![mount], self.direction == Direction::Import))
+        Some(TaskSpec::with_mounts(&grant, vec![mount], self.direction == Direction::Import))
     }
 
     fn new_volume(&self, cx: &Context) -> Option<VolumeId> {
@@ -124,7 +127,7 @@ impl TransferWork {
     ) -> Result<Option<OperationWait>, Error> {
         let selector = self.selector();
         let data = Data::of(&selector, parts.view());
-        selector.check_holds(parts.view())?;
+        drop(parts.cx.grants().for_copy(&selector)?);
         if data.ids().first() != self.current.as_ref().map(|(id, _)| id) {
             return Err(OperationError::Changed.into());
         }
@@ -139,7 +142,7 @@ impl TransferWork {
             return Ok(None);
         }
 
-        let obstacles = selector.obstacles(self.kind(), parts.view());
+        let obstacles = selection::obstacles(&selector, self.kind(), parts.view());
         if !obstacles.is_empty() && !self.standstill.has_begun() {
             self.stopped = obstacles.iter().map(|user| user.id.app.clone()).collect();
             self.standstill.begin(Vec::new(), parts.cx.time());
@@ -164,12 +167,7 @@ impl TransferWork {
     }
 
     /// Ends a phase. After the copy, an imported volume gets its name.
-    pub fn complete(
-        &mut self,
-        phase: OperationPhase,
-        role: &str,
-        parts: &mut Parts,
-    ) -> Result<(), Error> {
+    pub fn complete(&mut self, phase: OperationPhase, parts: &mut Parts) -> Result<(), Error> {
         let selector = self.selector();
         if let Some(destination) = &mut self.destination {
             if phase == OperationPhase::Reserving {
@@ -182,11 +180,11 @@ impl TransferWork {
             }
         }
 
-        if let Some(id) = self.new_volume(parts.cx)
-            && let Some(destination) = self.destination.take()
-        {
-            successors::rule_out(&id, role, parts.cx);
-            destination.switch(&selector, parts);
+        if let Some(id) = self.new_volume(parts.cx) {
+            let cx = &mut *parts.cx;
+            let grant = cx.grants().for_switch(&selector)?;
+            cx.volumes.finish_filling(grant, &[id], false, cx.last_restore.open_since());
+            self.destination = None;
 
             // The former data may have caused the failures.
             for app in Data::of(&selector, parts.view()).app_ids() {
@@ -200,7 +198,7 @@ impl TransferWork {
     /// Lets the users of the volume start again.
     pub fn unlock(&mut self, parts: &mut Parts) {
         let selector = self.selector();
-        self.downtime = self.standstill.end(&selector, parts).or(self.downtime);
+        self.downtime = self.standstill.end(&selector, parts.cx).or(self.downtime);
     }
 
     pub fn take_destination(&mut self) -> Option<Destination> {

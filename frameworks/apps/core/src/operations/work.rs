@@ -11,7 +11,6 @@ use mezzo_types::AgentId;
 use serde::{Deserialize, Serialize};
 
 use super::destination::Destination;
-use super::selector::Selector;
 use super::set_work::{Purpose, SetWork};
 use super::step_run::StepResult;
 use super::storages::Storages;
@@ -21,9 +20,8 @@ use super::wait::OperationWait;
 use super::{Parts, View};
 use crate::Error;
 use crate::context::Context;
-use crate::kept_volumes::KeptReservation;
 use crate::offer::Offer;
-use crate::workload::Workload;
+use mezzo_apps_volumes::Selector;
 
 #[derive(Serialize, Deserialize)]
 pub(super) enum Work {
@@ -66,21 +64,10 @@ impl Access {
         is_gone: impl Fn(&SnapshotId) -> bool,
         parts: &mut Parts,
     ) {
-        let role = &self.storage.role;
-        let cx = &mut *parts.cx;
-        let of_projects = cx.volumes.within(owner).filter(|volume| volume.role == *role);
-        let mut ids = Vec::from_iter(of_projects.map(|volume| volume.id.clone()));
-
-        let instances = parts.workloads.within(owner).flat_map(Workload::instances);
-        let residents = instances.filter(|own| own.is_resident()).map(KeptReservation::of);
-        for reservation in residents.chain(cx.kept.within(owner).cloned()) {
-            if reservation.role == *role {
-                ids.extend(reservation.volume_ids());
-            }
-        }
-
-        for id in ids {
-            cx.histories.edit(&id, &mut cx.store, |history| {
+        let volumes = &mut parts.cx.volumes;
+        let of_role = volumes.within(owner).filter(|volume| volume.role() == self.storage.role);
+        for id in Vec::from_iter(of_role.map(|volume| volume.id().clone())) {
+            volumes.edit_history(&id, |history| {
                 history.last_backup.take_if(|backup| is_gone(&backup.id));
             });
         }
@@ -191,7 +178,7 @@ impl Work {
     ) -> Option<TaskSpec> {
         match self {
             Work::Access(Access { storage, repository, action }) => {
-                Some(TaskSpec::step(storage, repository.clone(), action.clone(), Vec::new()))
+                Some(TaskSpec::empty().with_step(storage, repository.clone(), action.clone()))
             }
             Work::Set(work) => work.task_spec(id, set, step, view),
             Work::Transfer(work) => work.task_spec(view.cx),
@@ -208,7 +195,7 @@ impl Work {
         match self {
             Work::Access(_) => {}
             Work::Set(work) => work.begin(set, storages, parts)?,
-            Work::Transfer(work) => work.begin(&set.role, parts),
+            Work::Transfer(work) => work.begin(&set.role, parts)?,
         }
         Ok(())
     }
@@ -266,7 +253,7 @@ impl Work {
         match self {
             Work::Access(access) => access.complete(&set.owner, storages, parts),
             Work::Set(work) => work.complete(id, set, phase, result, storages, parts)?,
-            Work::Transfer(work) => work.complete(phase, &set.role, parts)?,
+            Work::Transfer(work) => work.complete(phase, parts)?,
         }
         Ok(())
     }
@@ -282,11 +269,9 @@ impl Work {
     }
 
     /// Gives up work that a backup of the masters has brought back. That work may have continued
-    /// since, so no volume is deleted.
+    /// since, so its new volumes stay as doubtful volumes.
     pub fn distrust(&mut self, parts: &mut Parts) {
-        if let Some(destination) = self.take_destination() {
-            destination.keep(parts.cx);
-        }
+        self.take_destination();
         match self {
             Work::Access(_) => {}
             Work::Set(work) => work.unlock(parts),

@@ -70,9 +70,9 @@ impl Basis {
 impl Part {
     fn of(app: &App, cx: &Context) -> Part {
         let mounted = cx.volumes.of_project(&app.volume_project()).filter(|volume| {
-            volume.claims_name() && app.mounts().iter().any(|mount| mount.name == volume.key.name)
+            volume.claims_name() && app.mounts().iter().any(|mount| mount.name == volume.key().name)
         });
-        let lineages = mounted.map(|volume| cx.histories.lineage(&volume.id).clone());
+        let lineages = mounted.map(|volume| volume.lineage().clone());
         Part {
             app: app.id.clone(),
             code: app.code_hash(),
@@ -83,7 +83,7 @@ impl Part {
     fn has_volumes(&self, cx: &Context) -> bool {
         self.volumes.iter().all(|lineage| {
             let mut volumes = cx.volumes.of_project(lineage.project());
-            volumes.any(|own| own.claims_name() && cx.histories.lineage(&own.id) == lineage)
+            volumes.any(|own| own.claims_name() && own.lineage() == lineage)
         })
     }
 

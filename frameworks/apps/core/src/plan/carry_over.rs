@@ -17,22 +17,20 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use mezzo_apps_model::{App, PathId, ProjectMount, SAVE_ANONYMOUS_VOLUMES, VolumeKey};
+use mezzo_apps_volumes::{InstanceVolumes, VolumeCreation, VolumePhase, VolumeTable};
 use mezzo_harms::{Harm, HarmKind, name_list};
 
 use super::{Draft, MountError, Plan};
 use crate::context::Context;
-use crate::instance::VolumeCreation;
-use crate::kept_volumes::KeptReservation;
-use crate::project_volumes::ProjectVolumes;
 use crate::workload::Workload;
 use crate::workloads::Workloads;
-use crate::{Catalog, Error, Goal, InstanceId, ProjectVolume, VolumeId};
+use crate::{Catalog, Error, Goal, InstanceId, VolumeRecord};
 
 /// The services that one plan carries over.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct CarryOver {
     pub services: BTreeMap<PathId, CarriedService>,
-    pub volumes: Vec<ProjectVolume>,
+    pub volumes: Vec<VolumeRecord>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -57,7 +55,7 @@ impl CarryOver {
             }
 
             let is_taken = (carry_over.named_volumes(&project, &cx.volumes))
-                .any(|volume| names.contains(&volume.key.name));
+                .any(|volume| names.contains(&volume.key().name));
             // After a restore of the masters, a service may find later volumes under its own
             // names. The volumes of any other service stay with that service.
             let has_claim = is_redefined(&id, draft) && draft.catalog.app(&id).is_some();
@@ -65,7 +63,7 @@ impl CarryOver {
                 continue;
             }
 
-            if reservations.iter().any(|old| old.volume_state == VolumeCreation::Requested) {
+            if reservations.iter().any(|old| old.first().creation() == VolumeCreation::Requested) {
                 return Err(MountError::Starting(id).into());
             }
             carry_over.add(&id, &reservations, &cx.volumes, draft);
@@ -77,8 +75,8 @@ impl CarryOver {
     fn add(
         &mut self,
         id: &PathId,
-        reservations: &[KeptReservation],
-        stored: &ProjectVolumes,
+        reservations: &[InstanceVolumes],
+        stored: &VolumeTable,
         draft: &mut Draft,
     ) {
         let project = id.parent().unwrap_or_default();
@@ -89,16 +87,17 @@ impl CarryOver {
         let named =
             Vec::from_iter(stored.of_project(&project).filter(|volume| volume.claims_name()));
         let is_sibling = |other: InstanceId| {
-            other.app == *id && reservations.iter().all(|own| own.instance != other)
+            other.app == *id && reservations.iter().all(|own| *own.instance() != other)
         };
-        let siblings = named.iter().filter(|volume| volume.id.instance().is_some_and(is_sibling));
-        let taken = BTreeSet::from_iter(siblings.filter_map(|volume| volume.key.index));
+        let siblings = named.iter().filter(|volume| volume.id().instance().is_some_and(is_sibling));
+        let taken = BTreeSet::from_iter(siblings.filter_map(|volume| volume.key().index));
 
         let mut service = CarriedService::default();
         for name in BTreeSet::from_iter(reservations.iter().flat_map(disk_names)) {
             // A shared volume of the same name gets rivals, between which a user chooses.
-            let is_shared =
-                named.iter().any(|volume| volume.key.name == *name && volume.key.index.is_none());
+            let is_shared = named
+                .iter()
+                .any(|volume| volume.key().name == *name && volume.key().index.is_none());
             let is_wanted = draft.mounts_of(&project, name).any(|mount| mount.per_replica);
             let per_replica = !is_shared && (has_replicas || is_wanted);
             for mount in draft.mounts_of(&project, name) {
@@ -107,18 +106,17 @@ impl CarryOver {
             // The new definition may lack the volume, but a rollback mounts it again.
             service.successors.push(ProjectMount { per_replica, ..ProjectMount::new(name, "") });
 
-            for (index, KeptReservation { instance, role, agent, disks, .. }) in
-                (0..).filter(|index| !taken.contains(index)).zip(reservations)
-            {
-                let Some(disk) = disks.iter().find(|disk| disk.name == *name) else { continue };
+            for (index, own) in (0..).filter(|index| !taken.contains(index)).zip(reservations) {
+                let Some(old) = own.records().iter().find(|old| old.key().name == *name) else {
+                    continue;
+                };
                 let key = VolumeKey {
                     project: project.clone(),
                     name: name.clone(),
                     index: per_replica.then_some(index),
                 };
-                let id = VolumeId::of_instance(instance, name);
-                self.volumes.push(ProjectVolume::new(id, key, role, agent, disk.size_mb as u64));
-                service.indexes.insert(instance.clone(), index);
+                self.volumes.push(old.as_view(key));
+                service.indexes.insert(own.instance().clone(), index);
             }
         }
 
@@ -135,9 +133,9 @@ impl CarryOver {
     pub fn named_volumes<'a>(
         &'a self,
         project: &PathId,
-        stored: &'a ProjectVolumes,
-    ) -> impl Iterator<Item = &'a ProjectVolume> {
-        let carried = self.volumes.iter().filter(move |volume| volume.key.project == *project);
+        stored: &'a VolumeTable,
+    ) -> impl Iterator<Item = &'a VolumeRecord> {
+        let carried = self.volumes.iter().filter(move |volume| volume.key().project == *project);
         stored.of_project(project).chain(carried).filter(|volume| volume.claims_name())
     }
 
@@ -169,13 +167,10 @@ impl CarryOver {
     /// Must precede the plan's new definitions.
     pub fn apply(&self, catalog: &mut Catalog, workloads: &mut Workloads, cx: &mut Context) {
         for volume in &self.volumes {
-            cx.volumes.adopt(volume.clone(), &mut cx.store);
+            cx.volumes.pass_to_project(volume.clone());
         }
 
         for (id, service) in &self.services {
-            for instance in service.indexes.keys() {
-                cx.kept.remove(instance, &mut cx.store);
-            }
             catalog.rewrite(id, |app| app.carried_over(&service.successors), &mut cx.store);
             workloads.change(id, |workload| workload.carry_over(service, cx));
         }
@@ -183,25 +178,18 @@ impl CarryOver {
 
     /// Keeps the volumes of replicas apart, although a file that was written for 0.2 lacks
     /// `perReplica`.
-    pub fn keep_per_replica(draft: &mut Draft, volumes: &ProjectVolumes) {
+    pub fn keep_per_replica(draft: &mut Draft, volumes: &VolumeTable) {
         for project in draft.projects_with_mounts() {
             let carried = volumes.of_project(&project).filter(|volume| {
-                volume.claims_name() && volume.key.index.is_some() && volume.id.instance().is_some()
+                volume.claims_name()
+                    && volume.key().index.is_some()
+                    && volume.id().instance().is_some()
             });
-            for name in BTreeSet::from_iter(carried.map(|volume| &volume.key.name)) {
+            for name in BTreeSet::from_iter(carried.map(|volume| &volume.key().name)) {
                 for mount in draft.mounts_of(&project, name) {
                     mount.per_replica = true;
                 }
             }
-        }
-    }
-
-    /// Drops the records that a scheduler of 0.2 has made for volumes that were carried over. They
-    /// would let a user delete those volumes while the project mounts them.
-    pub fn forget_kept_duplicates(cx: &mut Context) {
-        let volumes = cx.volumes.within(&PathId::root());
-        for instance in volumes.filter_map(|volume| volume.id.instance()) {
-            cx.kept.remove(&instance, &mut cx.store);
         }
     }
 }
@@ -215,7 +203,7 @@ fn candidates(draft: &Draft, workloads: &Workloads, cx: &Context) -> Vec<PathId>
     for project in draft.projects_with_mounts() {
         let residents = workloads.within(&project).filter(|workload| workload.app().is_resident());
         ids.extend(residents.map(Workload::id));
-        ids.extend(cx.kept.within(&project).map(|kept| &kept.instance.app));
+        ids.extend(cx.volumes.left_within(&project).map(|kept| &kept.first().key().project));
     }
 
     let mut ranked = Vec::new();
@@ -229,7 +217,7 @@ fn candidates(draft: &Draft, workloads: &Workloads, cx: &Context) -> Vec<PathId>
             Some(_) => {
                 is_from_compose
                     && is_redefined(id, draft)
-                    && cx.kept.of_app(id).any(KeptReservation::was_found)
+                    && cx.volumes.left_of(id).any(|kept| kept.was_found())
             }
             None => is_from_compose,
         };
@@ -251,39 +239,41 @@ fn is_redefined(id: &PathId, draft: &Draft) -> bool {
 /// Returns the reservations that a service uses or would resume, in the order of their new indexes.
 ///
 /// A project's volumes are used from index 0 upwards, whereas 0.2 could scale down any index.
-fn reservations_of(
+fn reservations_of<'a>(
     id: &PathId,
     draft: &Draft,
     workloads: &Workloads,
-    cx: &Context,
-) -> Vec<KeptReservation> {
+    cx: &'a Context,
+) -> Vec<InstanceVolumes<'a>> {
     let last = draft.catalog.last_definition(id);
     let mut found = Vec::new();
     for instance in workloads.get(id).into_iter().flat_map(Workload::instances) {
-        if instance.is_resident() && instance.goal <= Goal::Kept {
-            found.push((instance.goal, KeptReservation::of(instance)));
+        if instance.claims_volumes()
+            && let Some(own) = cx.volumes.of_instance(&instance.id)
+        {
+            found.push(((instance.goal, Reverse(instance.precedence)), own));
         }
     }
-    for kept in cx.kept.of_app(id) {
+    for kept in cx.volumes.left_of(id) {
         let would_resume = match &last {
             Some(last) if last.predates_mounts() => kept.fits(last),
             Some(_) => kept.was_found(),
             None => true,
         };
-        if would_resume && !kept.is_replaced {
-            found.push((Goal::Kept, kept.clone()));
+        if would_resume && kept.first().phase() == VolumePhase::Kept {
+            found.push(((Goal::Kept, Reverse(kept.former().precedence)), kept));
         }
     }
-    found.sort_by_key(|(goal, old)| (*goal, Reverse(old.precedence), old.index));
+    found.sort_by_key(|(rank, old)| (*rank, old.index()));
 
-    let running = found.iter().filter(|(goal, _)| *goal == Goal::Running).count();
+    let running = found.iter().filter(|((goal, _), _)| *goal == Goal::Running).count();
     let wanted = draft.app(id).map_or(0, App::max_instances).max(1) as usize;
     let used_count = running.max(wanted).min(found.len());
-    found[..used_count].sort_by_key(|(_, old)| old.index);
-    found[used_count..].sort_by_key(|(_, old)| old.index);
+    found[..used_count].sort_by_key(|(_, old)| old.index());
+    found[used_count..].sort_by_key(|(_, old)| old.index());
     found.into_iter().map(|(_, reservation)| reservation).collect()
 }
 
-fn disk_names(reservation: &KeptReservation) -> impl Iterator<Item = &String> {
-    reservation.disks.iter().map(|disk| &disk.name)
+fn disk_names<'a>(own: &'a InstanceVolumes) -> impl Iterator<Item = &'a String> {
+    own.records().iter().map(|volume| &volume.key().name)
 }

@@ -42,7 +42,7 @@ impl<'a> Harms<'a> {
             return harms;
         }
 
-        harms.extend(plan.removal.iter().flat_map(|removal| removal.harms(workloads)));
+        harms.extend(plan.removal.iter().flat_map(|removal| removal.harms(&cx.volumes)));
         harms.extend(routes::ended(self));
         harms.extend(routes::shared(self));
         harms.extend(writers::added(self));

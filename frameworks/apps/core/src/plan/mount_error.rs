@@ -3,7 +3,7 @@
 use mezzo_apps_model::{Invalid, PathId, VolumeKey};
 
 use super::mounts::PROJECT_MOUNTS_MAX;
-use crate::project_volumes::PROJECT_VOLUMES_MAX;
+use mezzo_apps_volumes::PROJECT_VOLUMES_MAX;
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum MountError {

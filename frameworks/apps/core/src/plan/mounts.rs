@@ -15,12 +15,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use mezzo_apps_model::{App, PathId, ProjectMount, VolumeKey};
+use mezzo_apps_volumes::{PROJECT_VOLUMES_MAX, VolumeTable};
 use mezzo_toolkit::{AgentProfile, Operator, Placement};
 
 use super::{CarryOver, Draft, MountError};
-use crate::project_volumes::{PROJECT_VOLUMES_MAX, ProjectVolumes};
 use crate::sets::VolumeSet;
-use crate::{ProjectVolume, VolumeId};
+use crate::{VolumeId, VolumeRecord};
 
 /// Maximum number of mounts in all instances of a project. Each review of the project visits all
 /// these mounts, and no quota limits the instances that do not fit. An app counts with 1 to 1,024
@@ -34,7 +34,7 @@ pub(crate) struct ProjectMounts<'a> {
     apps: Vec<Arc<App>>,
     changed: &'a BTreeSet<PathId>,
     /// The volumes that have their names.
-    volumes: BTreeMap<&'a VolumeKey, &'a ProjectVolume>,
+    volumes: BTreeMap<&'a VolumeKey, &'a VolumeRecord>,
     /// The keys with several volumes. Their agents are unknown until a user chooses, which needs
     /// the definitions of the held apps.
     contested: BTreeSet<&'a VolumeKey>,
@@ -45,7 +45,7 @@ impl ProjectMounts<'_> {
     pub fn check(
         draft: &Draft,
         pruned: &BTreeSet<PathId>,
-        stored: &ProjectVolumes,
+        stored: &VolumeTable,
         carry_over: &CarryOver,
     ) -> Result<(), MountError> {
         let changed = draft.apps.values().flatten().filter(|app| {
@@ -63,8 +63,8 @@ impl ProjectMounts<'_> {
             let mut volumes = BTreeMap::new();
             let mut contested = BTreeSet::new();
             for volume in carry_over.named_volumes(&id, stored) {
-                if volumes.insert(&volume.key, volume).is_some() {
-                    contested.insert(&volume.key);
+                if volumes.insert(volume.key(), volume).is_some() {
+                    contested.insert(volume.key());
                 }
             }
 
@@ -87,7 +87,7 @@ impl ProjectMounts<'_> {
         self.changed.contains(&app.id)
     }
 
-    fn check_count(&self, id: &PathId, stored: &ProjectVolumes) -> Result<(), MountError> {
+    fn check_count(&self, id: &PathId, stored: &VolumeTable) -> Result<(), MountError> {
         let mount_count = |app: &Arc<App>| {
             (app.index_count() as usize).clamp(1, PROJECT_VOLUMES_MAX) * app.mounts().len()
         };
@@ -137,9 +137,9 @@ impl ProjectMounts<'_> {
             return Err(MountError::LongName(name));
         }
 
-        for volume in self.volumes.values().filter(|volume| volume.key.name == mount.name) {
-            let stored = volume.key.index.is_some();
-            if volume.role != app.role {
+        for volume in self.volumes.values().filter(|volume| volume.key().name == mount.name) {
+            let stored = volume.key().index.is_some();
+            if volume.role() != app.role {
                 return Err(MountError::Role { app: app.id.clone(), name });
             }
             if stored != mount.per_replica {
@@ -197,9 +197,9 @@ impl ProjectMounts<'_> {
             let settled = set.volumes.iter().filter(|key| !self.contested.contains(key));
             let mut existing = settled.filter_map(|key| self.volumes.get(key).copied());
             let Some(first) = existing.next() else { continue };
-            if let Some(second) = existing.find(|other| other.agent.id != first.agent.id) {
+            if let Some(second) = existing.find(|other| other.agent().id != first.agent().id) {
                 let [first, second] = [first, second]
-                    .map(|volume| format!("{} (on {})", volume.key, volume.agent.name()));
+                    .map(|volume| format!("{} (on {})", volume.key(), volume.agent().name()));
                 return Err(MountError::Split(first, second));
             }
 
@@ -207,7 +207,7 @@ impl ProjectMounts<'_> {
                 let had_home =
                     app.volume_keys(*index).iter().any(|key| self.volumes.contains_key(key));
                 if self.changes(app) || !had_home {
-                    homes.entry(app.id.clone()).or_default().push((*index, &first.agent));
+                    homes.entry(app.id.clone()).or_default().push((*index, first.agent()));
                 }
             }
         }

@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 
 use mezzo_apps_model::{App, PathId};
+use mezzo_apps_volumes::VolumeTable;
 use mezzo_harms::{Harm, HarmKind, name_list};
 
 use super::Draft;
 use crate::context::Context;
 use crate::projects::Projects;
 use crate::sets::Sets;
-use crate::workloads::Workloads;
-use crate::{Error, ProjectVolume, VolumeStanding, data_loss};
+use crate::{Error, VolumePhase, VolumeRecord};
 
 #[derive(Clone, Debug)]
 pub(crate) struct Removal {
@@ -20,8 +20,8 @@ pub(crate) struct Removal {
     /// The stopped apps that the user may not have meant.
     bystanders: Option<Harm>,
     /// The volumes of projects that end with the apps.
-    pub deleted: Vec<ProjectVolume>,
-    kept: Vec<ProjectVolume>,
+    pub deleted: Vec<VolumeRecord>,
+    kept: Vec<VolumeRecord>,
 }
 
 impl Removal {
@@ -62,7 +62,9 @@ impl Removal {
         if single.is_none() && catalog.group(&removal.id).is_none() && !has_volumes {
             return Err(Error::UnknownApp(removal.id));
         }
-        removal.check_holds(cx)?;
+        for volume in &removal.deleted {
+            drop(cx.grants().for_deletion(volume.id(), |own| sets.users(own), &removal.apps)?);
+        }
         Ok(removal)
     }
 
@@ -76,8 +78,8 @@ impl Removal {
         let group = single.map_or_else(|| self.id.clone(), App::volume_project);
         let emptied = BTreeSet::from_iter(self.apps.iter().filter_map(PathId::parent));
 
-        for volume in cx.volumes.within(&group).filter(|volume| holds_data(volume)) {
-            let project = &volume.key.project;
+        for volume in cx.volumes.views_within(&group).filter(|volume| holds_data(volume)) {
+            let project = &volume.key().project;
             let users = sets.users(volume);
             let is_concerned = match single {
                 Some(app) => users.contains(&app.id),
@@ -97,26 +99,17 @@ impl Removal {
         }
     }
 
-    /// The tasks of a held app may mount any volume of its project.
-    fn check_holds(&self, cx: &Context) -> Result<(), Error> {
-        for (app, _) in cx.engine.holds.iter().filter(|(app, _)| !self.apps.contains(*app)) {
-            if self.deleted.iter().any(|volume| app.parent().as_ref() == Some(&volume.key.project))
-            {
-                return Err(Error::Held(app.clone()));
-            }
-        }
-        Ok(())
-    }
-
     pub fn deletes_data(&self) -> bool {
         self.deletes_data
     }
 
-    pub fn harms(&self, workloads: &Workloads) -> Vec<Harm> {
-        let mut losses = Vec::from_iter(self.deleted.iter().map(data_loss::of_project_volume));
+    pub fn harms(&self, volumes: &VolumeTable) -> Vec<Harm> {
+        let mut losses = Vec::from_iter(self.deleted.iter().map(VolumeRecord::loss));
         if self.deletes_data {
-            for workload in self.apps.iter().filter_map(|id| workloads.get(id)) {
-                losses.extend(workload.instances().flat_map(data_loss::of_instance));
+            for own in self.apps.iter().flat_map(|id| volumes.of_app(id)) {
+                if own.first().has_instance() && own.first().phase() != VolumePhase::Replaced {
+                    losses.extend(own.records().iter().map(|volume| volume.loss()));
+                }
             }
         }
 
@@ -127,21 +120,20 @@ impl Removal {
 
     /// Returns a sentence for each volume of a project that stays.
     pub fn effects(&self) -> impl Iterator<Item = String> {
-        self.kept.iter().map(|ProjectVolume { id, key, agent, standing, .. }| {
-            let is_replaced = *standing == VolumeStanding::Replaced;
+        self.kept.iter().map(|volume| {
+            let key = volume.key();
+            let id = volume.id();
+            let is_replaced = volume.phase() == VolumePhase::Replaced;
             let remark = if is_replaced { ", which was replaced" } else { "" };
-            let host = agent.name();
+            let host = volume.agent().name();
             format!("{} keeps the volume {key} on {host} (ID {}){remark}", key.project, id.short())
         })
     }
 }
 
 /// The volume that an operation fills ends with that operation.
-fn holds_data(volume: &ProjectVolume) -> bool {
-    matches!(
-        volume.standing,
-        VolumeStanding::Current | VolumeStanding::Replaced | VolumeStanding::Rival
-    )
+fn holds_data(volume: &VolumeRecord) -> bool {
+    volume.claims_name() || volume.phase() == VolumePhase::Replaced
 }
 
 /// Names the apps of a group that are not the services of one project.

@@ -5,13 +5,13 @@ use std::fmt::Display;
 use std::sync::Arc;
 
 use mezzo_apps_model::{App, PathId, ProjectMount, SAVE_ANONYMOUS_VOLUMES, VolumeKey};
+use mezzo_apps_volumes::{VolumeCreation, VolumeTable};
 use mezzo_harms::{Harm, HarmKind};
 
 use super::mounts::distinct_indexes;
 use super::{Plan, Transition};
-use crate::project_volumes::{ProjectVolumes, VolumeStage};
 use crate::sets::VolumeSet;
-use crate::{Catalog, ProjectVolume};
+use crate::{Catalog, VolumeRecord};
 
 pub(crate) struct VolumeEffects<'a> {
     project: PathId,
@@ -19,12 +19,12 @@ pub(crate) struct VolumeEffects<'a> {
     catalog: &'a Catalog,
     /// The definitions before and after the plan, for the apps that the plan names.
     apps: Vec<(Option<&'a App>, Option<&'a App>)>,
-    volumes: BTreeMap<&'a VolumeKey, &'a ProjectVolume>,
+    volumes: BTreeMap<&'a VolumeKey, &'a VolumeRecord>,
 }
 
 impl<'a> VolumeEffects<'a> {
     /// Returns each kind of sentence once for each project.
-    pub fn of(plan: &'a Plan, catalog: &'a Catalog, stored: &'a ProjectVolumes) -> Vec<String> {
+    pub fn of(plan: &'a Plan, catalog: &'a Catalog, stored: &'a VolumeTable) -> Vec<String> {
         let mut sentences = Vec::new();
         for effects in VolumeEffects::by_project(plan, catalog, stored) {
             sentences.extend(effects.volume_lists());
@@ -37,13 +37,13 @@ impl<'a> VolumeEffects<'a> {
     }
 
     /// Returns the effects that need a confirmation.
-    pub fn harms(plan: &'a Plan, catalog: &'a Catalog, stored: &'a ProjectVolumes) -> Vec<Harm> {
+    pub fn harms(plan: &'a Plan, catalog: &'a Catalog, stored: &'a VolumeTable) -> Vec<Harm> {
         let projects = VolumeEffects::by_project(plan, catalog, stored);
         let harms = projects.iter().flat_map(|own| [own.lost_schedules(), own.left_volumes()]);
         harms.flatten().collect()
     }
 
-    fn by_project(plan: &'a Plan, catalog: &'a Catalog, stored: &'a ProjectVolumes) -> Vec<Self> {
+    fn by_project(plan: &'a Plan, catalog: &'a Catalog, stored: &'a VolumeTable) -> Vec<Self> {
         let pruned = BTreeSet::from_iter(plan.pruned());
         let mut by_project: BTreeMap<PathId, Vec<_>> = BTreeMap::new();
         for id in BTreeSet::from_iter(plan.apps.keys().chain(plan.named())) {
@@ -59,7 +59,7 @@ impl<'a> VolumeEffects<'a> {
 
         let projects = by_project.into_iter().map(|(project, apps)| {
             let volumes = plan.carry_over.named_volumes(&project, stored);
-            let volumes = volumes.map(|volume| (&volume.key, volume)).collect();
+            let volumes = volumes.map(|volume| (volume.key(), volume)).collect();
             VolumeEffects { project, plan, catalog, apps, volumes }
         });
         projects.collect()
@@ -82,7 +82,7 @@ impl<'a> VolumeEffects<'a> {
             mounted.iter().cloned().partition(|key| self.volumes.contains_key(key));
 
         let mut left = keys_of(self.apps.iter().filter_map(|(old, _)| *old));
-        left.extend(self.plan.carry_over.volumes.iter().map(|volume| volume.key.clone()));
+        left.extend(self.plan.carry_over.volumes.iter().map(|volume| volume.key().clone()));
         let elsewhere = keys_of(self.other_apps());
         left.retain(|key| {
             self.volumes.contains_key(key) && !mounted.contains(key) && !elsewhere.contains(key)
@@ -105,8 +105,10 @@ impl<'a> VolumeEffects<'a> {
             BTreeMap::from_iter(mounts.filter_map(|mount| Some((&mount.name, mount.size?))));
 
         let mut sentences = Vec::new();
-        for ProjectVolume { key, size_mb, fixed_mb, .. } in self.volumes.values() {
-            if sizes.get(&key.name).is_some_and(|size| size < size_mb && Some(*size) != *fixed_mb) {
+        for (key, volume) in &self.volumes {
+            let size_mb = volume.size_mb();
+            let is_smaller = |size: &u64| *size < size_mb && Some(*size) != volume.fixed_mb();
+            if sizes.get(&key.name).is_some_and(is_smaller) {
                 sentences.push(format!("the volume {key} keeps its size of {size_mb} MiB"));
             }
         }
@@ -192,9 +194,9 @@ impl<'a> VolumeEffects<'a> {
     /// lacks, or a volume whose path gets an empty volume, for example after a typing error.
     fn left_volumes(&self) -> Option<Harm> {
         let used = self.volumes.values().filter(|volume| {
-            !matches!(volume.stage, VolumeStage::Requested | VolumeStage::Created)
+            !matches!(volume.creation(), VolumeCreation::Requested | VolumeCreation::Created)
         });
-        let used = BTreeSet::from_iter(used.map(|volume| &volume.key.name));
+        let used = BTreeSet::from_iter(used.map(|volume| &volume.key().name));
 
         let mut names = Vec::new();
         for (old, new) in self.apps.iter().filter_map(|(old, new)| old.zip(*new)) {

@@ -4,7 +4,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use mezzo_instances::deliberate_bug::{Bug, is_on};
 use mezzo_proto::v1;
 use mezzo_toolkit::Condition;
 use mezzo_types::{AgentId, OfferId};
@@ -72,12 +71,7 @@ impl Scheduler {
     }
 
     pub(super) fn agent_removed(&mut self, agent: &AgentId) {
-        if is_on(Bug::ForgetsVolumesOfLostAgents) {
-            for volume in Vec::from_iter(self.cx.volumes.on_agent(agent).cloned()) {
-                self.cx.volumes.remove(&volume.id, &mut self.cx.store);
-            }
-        }
-
+        self.cx.volumes.note_lost_agent(agent);
         self.cx.missing_agents.agent_lost(agent);
         self.cx.agents.set_maintenance(agent, false);
         self.cx.images.note_agent(agent);

@@ -1,6 +1,8 @@
 //! The effects of a plan that the changed fields of its definitions do not show, and the harms of
 //! commands.
 
+use std::collections::BTreeSet;
+
 use mezzo_apps_model::project::{Release, ReleaseKind};
 use mezzo_apps_model::routing::RouterSettings;
 use mezzo_apps_model::{App, Job, PathId, PluginVolume};
@@ -8,9 +10,8 @@ use mezzo_harms::{Harm, HarmKind, name_list};
 
 use super::Scheduler;
 use crate::plan::{VolumeEffects, only_restarts, separations};
-use crate::sets::requests::deletable;
 use crate::workload::{Workload, counted, volumes_to_reclaim};
-use crate::{Command, Error, Instance, OperationError, Plan, data_loss};
+use crate::{Command, Error, Instance, OperationError, Plan, VolumeId, volume_requests};
 
 impl Scheduler {
     /// Returns the effects of a command that need a confirmation. Each of these commands does
@@ -23,18 +24,12 @@ impl Scheduler {
 
         let mut harms = Vec::new();
         match command {
-            Command::DeleteVolumes(ids) => {
-                for id in ids {
-                    let volume = deletable(id, &self.sets, &self.cx)?;
-                    harms.push(loss(&volume.key.project, data_loss::of_project_volume(volume)));
-                }
-            }
+            Command::DeleteVolumes(ids) => harms = self.losses_of_deleting(ids)?,
             Command::DeleteKeptVolumes(app) => {
-                let kept = self.deletable_kept(app)?.into_iter();
-                harms.extend(kept.flat_map(data_loss::of_reservation).map(|text| loss(app, text)));
+                harms = self.losses_of_deleting(&volume_requests::kept_of(app, &self.cx)?)?;
             }
             Command::Replace { app, index } => {
-                let losses = self.losses_of_replacing(app, *index)?;
+                let losses = self.plan_replacement(app, *index)?.losses;
                 harms.extend(losses.into_iter().map(|text| loss(app, text)));
             }
             Command::RemoveBackupStorage(role) => harms.extend(self.backups_without_storage(role)),
@@ -42,6 +37,16 @@ impl Scheduler {
             _ => {}
         }
         Ok(harms.into_iter().map(Harm::implied_by_force).collect())
+    }
+
+    fn losses_of_deleting(&self, ids: &[VolumeId]) -> Result<Vec<Harm>, Error> {
+        let mut harms = Vec::new();
+        for grant in volume_requests::ask_to_delete(ids, &BTreeSet::new(), &self.sets, &self.cx)? {
+            for volume in grant.ids().iter().filter_map(|id| self.cx.volumes.get(id)) {
+                harms.push(Harm::new(HarmKind::DataLoss, &volume.key().project, volume.loss()));
+            }
+        }
+        Ok(harms)
     }
 
     fn backups_without_storage(&self, role: &str) -> Option<Harm> {
@@ -157,8 +162,8 @@ impl Scheduler {
         match &plan.removal {
             Some(removal) => {
                 effects.extend(removal.effects());
-                let kept = self.cx.kept.within(&removal.id).map(|kept| &kept.instance.app);
-                for sentence in kept.map(kept_volumes) {
+                let kept = self.cx.volumes.left_within(&removal.id);
+                for sentence in kept.map(|own| kept_volumes(&own.instance().app)) {
                     if !effects.contains(&sentence) {
                         effects.push(sentence);
                     }
@@ -266,7 +271,7 @@ impl Scheduler {
     fn effects_on_volumes(&self, old: Option<&App>, app: &App) -> Vec<String> {
         let id = &app.id;
         let mut effects = self.effects_of_scaling(old, app);
-        if old.is_none() && self.cx.kept.of_app(id).any(|kept| !kept.fits(app)) {
+        if old.is_none() && self.cx.volumes.left_of(id).any(|kept| !kept.fits(app)) {
             effects.push(format!(
                 "{id} does not get its kept volumes, because they have another role or other names"
             ));
@@ -305,11 +310,11 @@ impl Scheduler {
             keeping = workload.keeping();
         }
 
-        for kept in volumes_to_reclaim(app, &self.cx.kept, &keeping, added) {
-            let host = kept.agent.name();
+        for kept in volumes_to_reclaim(app, &self.cx.volumes, &keeping, added) {
+            let host = kept.first().agent().name();
             effects.push(format!(
                 "{id} gets its kept volumes on {host} back, for instance {}",
-                kept.index
+                kept.index()
             ));
             added -= 1;
         }

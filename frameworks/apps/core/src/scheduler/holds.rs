@@ -132,6 +132,7 @@ impl Scheduler {
         for key in hold.unreadable() {
             self.cx.store.discard(key);
         }
+        self.cx.volumes.store_again(id);
         self.cx.store.delete(Table::Holds, id);
         self.cx.changed_endpoints.insert(id.clone());
     }
@@ -140,7 +141,7 @@ impl Scheduler {
     pub(super) fn hold_all(&mut self) {
         let cx = &mut self.cx;
         cx.last_restore.begin(cx.time(), &mut cx.ids, &mut cx.store);
-        cx.volumes.distrust(&mut cx.store);
+        cx.volumes.distrust();
         for app in self.catalog.apps(&PathId::root()) {
             hold_for_backup(&app.id, cx);
         }

@@ -3,7 +3,8 @@
 use mezzo_apps_model::PathId;
 
 use super::Scheduler;
-use crate::{Violation, VolumeStanding};
+use crate::reservation_id::ReservationId;
+use crate::{Goal, Violation};
 
 impl Scheduler {
     /// Checks the consistency of the whole state.
@@ -15,38 +16,29 @@ impl Scheduler {
             require(workload.versions().all(is_stored), app, "each version in use must be stored")?;
         }
 
-        self.check_project_volumes()?;
-        self.check_instance_volumes()
+        self.cx.volumes.check_invariants().map_err(|(app, rule)| Violation { app, rule })?;
+        self.check_volumes()
     }
 
-    fn check_project_volumes(&self) -> Result<(), Violation> {
-        let volumes = &self.cx.volumes;
-        require(volumes.is_indexed(), &PathId::root(), "the indexes must match the volumes")?;
+    /// Compares the records of volumes with the instances, and with the engine.
+    fn check_volumes(&self) -> Result<(), Violation> {
+        for volume in self.cx.volumes.within(&PathId::root()) {
+            let owner = &volume.key().project;
+            let is_safe = self.cx.engine.deletion(&ReservationId::of_volume(volume)).is_none();
+            require(is_safe, owner, "a volume must lose its record before its data")?;
 
-        for volume in volumes.within(&PathId::root()) {
-            let project = &volume.key.project;
-            let claimants = volumes.named(&volume.key).filter(|other| other.claims_name());
-            let is_alone = volume.standing != VolumeStanding::Current || claimants.count() == 1;
-            require(is_alone, project, "a current volume must be the only volume with its name")?;
-
-            let is_safe = self.cx.engine.deletion(&(&volume.id).into()).is_none();
-            require(is_safe, project, "a volume must lose its record before its data")?;
-        }
-        Ok(())
-    }
-
-    fn check_instance_volumes(&self) -> Result<(), Violation> {
-        for kept in self.cx.kept.within(&PathId::root()) {
-            let is_former = self.workloads.instance(&kept.instance).is_none();
-            require(is_former, &kept.instance.app, "a kept volume must have no instance")?;
+            let instance = volume.reservation().and_then(|id| self.workloads.instance(&id));
+            let is_attached = volume.has_instance() == instance.is_some();
+            require(is_attached, owner, "a volume must know whether its instance exists")?;
+            let follows =
+                instance.is_none_or(|own| volume.is_current() == (own.goal <= Goal::Stopped));
+            require(follows, owner, "exactly the members of an app must have current volumes")?;
         }
 
-        let instances = self.workloads.iter().flat_map(|workload| workload.instances());
-        let claiming = instances.filter(|instance| instance.claims_volumes());
-        let kept = self.cx.kept.within(&PathId::root()).map(|kept| &kept.instance);
-        for id in claiming.map(|instance| &instance.id).chain(kept) {
-            let is_safe = self.cx.engine.deletion(&id.into()).is_none();
-            require(is_safe, &id.app, "a volume must lose its record before its data")?;
+        for instance in self.workloads.iter().flat_map(|workload| workload.instances()) {
+            let mut ids = instance.volumes.iter().map(|id| id.parse());
+            let is_recorded = ids.all(|id| id.is_ok_and(|id| self.cx.volumes.get(&id).is_some()));
+            require(is_recorded, &instance.id.app, "each volume must have a record")?;
         }
         Ok(())
     }

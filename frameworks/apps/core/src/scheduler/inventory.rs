@@ -3,17 +3,17 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use mezzo_apps_volumes::{FoundVolume, Strays};
 use mezzo_instances::{Location, Recovery, has_ended};
 use mezzo_proto::v1::master::response::GetState;
 use mezzo_proto::v1::{self, TaskStatus};
-use mezzo_toolkit::{AgentProfile, OwnedVolume};
+use mezzo_toolkit::AgentProfile;
 use mezzo_types::{AgentId, Resource, Resources, TaskId};
 
 use super::Scheduler;
-use crate::census::Census;
-use crate::instance::VolumeCreation;
-use crate::kept_volumes::KeptReservation;
-use crate::{Goal, InstanceId, VolumeId};
+use crate::context::Context;
+use crate::offer::found_volumes;
+use crate::{Goal, InstanceId};
 
 /// The master's records of the tasks and the executor of one stray.
 #[derive(Default)]
@@ -36,7 +36,7 @@ impl Scheduler {
     /// running.
     pub(super) fn is_stray(&self, id: &InstanceId, task: &TaskId) -> bool {
         let stored = self.workloads.instance(id).map(|instance| instance.task.incarnation);
-        let stored = stored.or(self.cx.kept.get(id).map(|kept| kept.incarnation));
+        let stored = stored.or(self.cx.volumes.left_by(id).map(|kept| kept.former().incarnation));
         let stored = stored.or(self.cx.last_restore.abandoned(id));
         let incarnation = InstanceId::split_task(task).map(|(_, incarnation)| incarnation);
         let is_removed = stored.is_none() && self.cx.engine.deletion(&id.into()).is_some();
@@ -69,7 +69,7 @@ impl Scheduler {
             self.sets.retry();
         }
 
-        let mut census = Census::new(agents.keys().cloned());
+        let mut by_agent = Strays::new(agents.keys().cloned());
         let mut strays: BTreeMap<InstanceId, StrayListing> = BTreeMap::new();
         let mut given_up: BTreeMap<AgentId, Vec<InstanceId>> = BTreeMap::new();
         for task in state.get_tasks.unwrap_or_default().tasks {
@@ -92,7 +92,7 @@ impl Scheduler {
                 given_up.entry(AgentId::from(&task.agent_id)).or_default().push(id.clone());
             }
             if is_stray {
-                census.add_stray(AgentId::from(&task.agent_id), TaskId::from(&task.task_id));
+                by_agent.add(AgentId::from(&task.agent_id), TaskId::from(&task.task_id));
                 let listing = strays.entry(id).or_default();
                 listing.tasks.push(TaskId::from(&task.task_id));
                 listing.agent = agents.get(&AgentId::from(&task.agent_id)).cloned();
@@ -100,10 +100,10 @@ impl Scheduler {
             }
         }
 
-        self.replace_census(census);
+        self.set_strays(by_agent);
         for agent in agents.keys() {
             let given_up = given_up.remove(agent).unwrap_or_default();
-            self.cx.volumes.note_inventory(agent, &given_up, &mut self.cx.store);
+            self.cx.volumes.note_inventory(agent, &given_up);
         }
 
         // The ports and volumes of a pod belong to its executor.
@@ -132,10 +132,9 @@ impl Scheduler {
         self.cx.engine.reconcile_strays(self.cx.now, |stray| stray.location.is_none());
     }
 
-    /// Asks again for the offers that the former census may have made useless.
-    fn replace_census(&mut self, census: Census) {
-        if self.cx.census != census {
-            self.cx.census = census;
+    /// Asks again for the offers that the former strays may have made useless.
+    fn set_strays(&mut self, strays: Strays) {
+        if self.cx.volumes.set_strays(strays) {
             for (need, _) in self.queue.iter().filter(|(need, _)| need.app.has_mounts()) {
                 self.cx.engine.demands.revive(&need.app.role);
             }
@@ -152,46 +151,23 @@ impl Scheduler {
         Some(profile)
     }
 
-    /// Keeps the volumes of unknown instances, so that their apps do not start on empty volumes.
+    /// Records the volumes that the records lack, so that their apps do not start on empty volumes.
     fn keep_unknown_volumes(&mut self, agent: &AgentProfile, resources: &[v1::Resource]) {
-        let cx = &mut self.cx;
         let resources = Vec::from_iter(resources.iter().flat_map(Resource::from_proto));
-        cx.volumes.observe(agent, resources.iter(), &cx.engine, &mut cx.store);
+        let mut found = found_volumes(resources.iter(), &self.cx);
 
-        let Some(framework) = cx.engine.first_framework_id() else { return };
+        // The scheduler has given up any other instance by itself.
+        let may_lack = |id: InstanceId| {
+            self.cx.may_lack(&id)
+                && self.workloads.instance(&id).is_none()
+                && self.cx.engine.deletion(&(&id).into()).is_none()
+        };
+        found.retain(|FoundVolume { id, .. }| {
+            self.cx.volumes.get(id).is_some() || id.instance().is_none_or(may_lack)
+        });
 
-        let mut found: BTreeMap<InstanceId, KeptReservation> = BTreeMap::new();
-        for resource in resources {
-            let Some((owner, disk)) = OwnedVolume::of(&resource, framework) else { continue };
-            let Some(id) = InstanceId::parse(owner) else { continue };
-            let carried = VolumeId::of_instance(&id, &disk.name);
-            let is_known = self.workloads.instance(&id).is_some()
-                || cx.kept.get(&id).is_some()
-                || cx.engine.deletion(&(&id).into()).is_some()
-                || cx.volumes.get(&carried).is_some()
-                || cx.engine.deletion(&(&carried).into()).is_some();
-            if cx.may_lack(&id) && !is_known {
-                let kept = found.entry(id.clone()).or_insert_with(|| KeptReservation {
-                    index: id.first_index().unwrap_or(0),
-                    instance: id,
-                    role: resource.reservation_role().unwrap_or_default().to_owned(),
-                    agent: agent.clone(),
-                    disks: Vec::new(),
-                    volume_state: VolumeCreation::Used,
-                    precedence: 0,
-                    incarnation: 0,
-                    is_replaced: false,
-                    is_doubtful: true,
-                });
-                kept.disks.push(disk);
-            }
-        }
-
-        for kept in found.into_values() {
-            // An app that waits for new volumes takes these instead.
-            self.workloads.change(&kept.instance.app, |_| ());
-            cx.kept.keep(kept, &mut cx.store);
-        }
+        let Context { volumes, engine, .. } = &mut self.cx;
+        volumes.observe(agent, &found, |id| engine.deletion(&id.into()).is_none());
     }
 }
 

@@ -4,11 +4,10 @@
 use mezzo_journal::SubjectKind;
 
 use super::Scheduler;
-use crate::plan::{CarryOver, Draft, Plan, add_conditions};
+use crate::plan::{Draft, Plan, add_conditions};
 
 impl Scheduler {
     pub(super) fn complete_migration(&mut self) {
-        CarryOver::forget_kept_duplicates(&mut self.cx);
         for id in Vec::from_iter(self.workloads.iter().map(|workload| workload.id().clone())) {
             self.workloads.change(&id, |workload| workload.complete_record(&mut self.cx));
         }

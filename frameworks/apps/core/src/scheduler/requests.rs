@@ -21,7 +21,7 @@ use crate::plan::{
     Basis, CarryOver, Draft, Harms, ImageChoice, MissingImage, ProjectMounts, ReleasePlan, Removal,
 };
 use crate::projects::ReleaseRecord;
-use crate::sets;
+use crate::volume_requests;
 use crate::workload::Workload;
 use crate::{
     Change, Command, DeploymentId, Error, Event, Goal, ImageError, Immovable, Instance, InstanceId,
@@ -330,12 +330,14 @@ impl Scheduler {
 
     /// Deletes the volumes whose last users a plan has removed.
     fn delete_volumes_of(&mut self, plan: &Plan) {
-        let ids = Vec::from_iter(plan.deleted_volumes().iter().map(|volume| volume.id.clone()));
+        let ids = Vec::from_iter(plan.deleted_volumes().iter().map(|volume| volume.id().clone()));
         let author = plan.release.as_ref().and_then(|release| release.author.as_deref());
 
         let description = Description::of_volumes(&ids, "deleted", &self.cx.volumes);
-        sets::requests::delete(&ids, &mut self.cx);
-        description.record(author, &self.catalog, &mut self.cx);
+        let leaving = plan.apps.keys().cloned().collect();
+        if volume_requests::delete(&ids, &leaving, &self.sets, &mut self.cx).is_ok() {
+            description.record(author, &self.catalog, &mut self.cx);
+        }
         self.settle();
     }
 
@@ -355,23 +357,26 @@ impl Scheduler {
             Command::Cancel(id) => self.cancel(id)?,
             Command::Adopt(id) => self.adopt(&id)?,
             Command::Discard(id) => self.discard(&id)?,
-            Command::DeleteKeptVolumes(id) => self.delete_kept_volumes(&id)?,
-            Command::DeleteVolumes(ids) => sets::requests::delete(&ids, &mut self.cx),
+            Command::DeleteKeptVolumes(app) => {
+                let ids = volume_requests::kept_of(&app, &self.cx)?;
+                volume_requests::delete(&ids, &BTreeSet::new(), &self.sets, &mut self.cx)?;
+            }
+            Command::DeleteVolumes(ids) => {
+                volume_requests::delete(&ids, &BTreeSet::new(), &self.sets, &mut self.cx)?;
+            }
             Command::KeepVolumes(ids, listing) => {
-                sets::requests::keep(&ids, &listing, &self.sets, &mut self.workloads, &mut self.cx)?
+                let Scheduler { sets, workloads, cx, .. } = self;
+                volume_requests::choose(&ids, &listing, sets, workloads, cx)?;
             }
-            Command::KeepPersistentVolumes(ids, listing) => {
-                self.keep_persistent_volumes(&ids, &listing)?;
+            Command::Replace { app, index } => {
+                let replacement = self.plan_replacement(&app, index)?;
+                replacement.carry_out(&self.sets, &mut self.workloads, &mut self.cx);
             }
-            Command::Replace { app, index } => self.replace(&app, index)?,
             Command::Kill { instances, wipe } => {
                 for id in &instances {
-                    // Only a task shows that the records of a held app name the right volumes.
-                    let instance = self.existing_instance(id)?;
-                    let is_doubtful =
-                        instance.is_resident() && (instance.is_idle() || !instance.confirmed);
-                    if wipe && is_doubtful && self.is_held(&id.app) {
-                        return Err(Error::Held(id.app.clone()));
+                    let has_task = self.existing_instance(id)?.has_confirmed_task();
+                    if wipe {
+                        drop(self.cx.grants().for_wipe(id, has_task)?);
                     }
                 }
                 for id in instances {

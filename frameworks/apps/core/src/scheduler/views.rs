@@ -158,7 +158,8 @@ impl Scheduler {
         let expected = self.workloads.get(app).map_or(0, Workload::expected);
         let has_doubt = self.volume_report(app).is_some_and(|report| report.doubt().is_some())
             || self.workloads.get(app).is_some_and(|own| {
-                !own.contests(&self.cx).is_empty() || own.wait_for_successors(&self.cx).is_some()
+                !self.cx.volumes.conflicts_of(own.app()).is_empty()
+                    || own.wait_for_agents(&self.cx).is_some()
             });
         self.is_held(app) || has_doubt || self.ready_count(app) < expected as usize
     }
@@ -343,8 +344,8 @@ impl Scheduler {
         let deployed = query.app.as_ref().and_then(|id| self.catalog.app(id)).map(Arc::as_ref);
         let mut homes = Vec::new();
         if let Some(app) = deployed.filter(|app| app.has_mounts()) {
-            let found =
-                (0..app.instances).filter_map(|index| self.cx.volumes.home(app, index).ok()?);
+            let found = (0..app.instances)
+                .filter_map(|index| self.cx.volumes.agent_for(app, index).ok()?);
             homes.extend(found.map(|home| &home.id));
         }
         self.cx.images.view().find(now.into(), query, deployed, &homes)
@@ -622,14 +623,16 @@ impl Scheduler {
     /// Describes an app's wait for its volumes, or for room beside the volumes of its project.
     pub(super) fn volume_obstacle(&self, id: &PathId) -> Option<String> {
         let workload = self.workloads.get(id)?;
-        if let Some(contest) = workload.contests(&self.cx).first() {
-            let index = contest.first.index;
+        if let Some(conflict) = self.cx.volumes.conflicts_of(workload.app()).first() {
+            let index = conflict.first().key().index.unwrap_or(0);
             return Some(format!(
                 "instance {index} cannot start again, because {}",
-                contest.wait()
+                conflict.refusal()
             ));
         }
-        if let Some(wait) = workload.wait_for_successors(&self.cx) {
+        if let Some(wait) =
+            workload.wait_for_agents(&self.cx).or_else(|| workload.wait_for_grant(&self.cx))
+        {
             return Some(wait);
         }
         self.volume_report(id)?.obstacle(self.queue.rejections(id))

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mezzo_apps_model::{App, PathId, VolumeKey};
+use mezzo_apps_volumes::{PROJECT_VOLUMES_MAX, VolumeRefusal, disk_demand};
 use mezzo_instances::deliberate_bug::{Bug, is_on};
 use mezzo_proto::v1::scheduler;
 use mezzo_toolkit::{AgentProfile, Demand, Mismatch, Placement, Rejections, Statement};
@@ -15,11 +16,10 @@ use super::VolumeSet;
 use super::user::User;
 use crate::context::Context;
 use crate::offer::Offer;
-use crate::project_volumes::{PROJECT_VOLUMES_MAX, VolumeStage, VolumeWait, disk_demand};
 use crate::rooms::{Room, RoomId, Size, demand_outside_room};
 use crate::timers::Timer;
 use crate::workload::check_machine;
-use crate::{ProjectVolume, VolumeId, tenant};
+use crate::{VolumeId, VolumeRecord, tenant};
 
 /// Size of a new volume without a hard limit.
 pub(crate) const INITIAL_SIZE_MB: u64 = 256;
@@ -33,7 +33,7 @@ pub(crate) type Placements = BTreeMap<PathId, Placement>;
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Ban {
     #[error(transparent)]
-    Doubt(VolumeWait),
+    Refusal(VolumeRefusal),
     #[error(
         "an agent that has not returned since the restore of the masters may have that volume; \
          `mezzo agents` lists the agents, and `mezzo mark-agent-gone` gives up a lost agent"
@@ -106,7 +106,7 @@ impl<'a> Creation<'a> {
             }
 
             for mount in app.mounts() {
-                if let Err(VolumeWait::Missing(key)) = cx.volumes.resolve(app, mount, *index)
+                if let Err(VolumeRefusal::Missing(key)) = cx.volumes.resolve(app, mount, *index)
                     && first.get_or_insert(app).role == app.role
                 {
                     volumes.entry(key).or_insert(MissingVolume { fixed_mb: mount.size });
@@ -120,9 +120,9 @@ impl<'a> Creation<'a> {
     }
 
     pub fn ban(&self, cx: &Context) -> Option<Ban> {
-        let standstill = self.set.volumes.iter().find_map(|key| cx.volumes.standstill(key, false));
-        if let Some(doubt) = self.set.doubt(&cx.volumes).or(standstill) {
-            Some(Ban::Doubt(doubt))
+        let refusal = self.set.volumes.iter().find_map(|key| cx.volumes.check_creation(key).err());
+        if let Some(refusal) = refusal {
+            Some(Ban::Refusal(refusal))
         } else if cx.last_restore.lacks_agents() {
             Some(Ban::Restore)
         } else if let Some(service) = self.set.apps().find(|app| self.has_old_volume(app, cx)) {
@@ -140,8 +140,8 @@ impl<'a> Creation<'a> {
 
     /// Returns whether a Compose service has the data of a missing volume in a volume of Mezzo 0.2.
     fn has_old_volume(&self, app: &App, cx: &Context) -> bool {
-        let found = cx.kept.of_app(&app.id).filter(|kept| kept.was_found());
-        let mut disks = found.flat_map(|kept| &kept.disks);
+        let found = cx.volumes.left_of(&app.id).filter(|kept| kept.was_found());
+        let mut disks = found.flat_map(|kept| kept.disks());
         app.mezzo.image_volumes.is_some()
             && disks.any(|disk| self.volumes.keys().any(|key| key.name == disk.name))
     }
@@ -241,8 +241,9 @@ impl<'a> Creation<'a> {
         let agent = offer.agent().clone();
         for (key, new) in self.volumes {
             let id = VolumeId::new(&key, cx.ids.next_uuid());
-            let mut volume = ProjectVolume::new(id, key, &self.app.role, &agent, new.size_mb());
-            volume.fixed_mb = new.fixed_mb;
+            let role = &self.app.role;
+            let volume =
+                VolumeRecord::planned((id, key), role, &agent, new.size_mb(), new.fixed_mb);
 
             if !offer.is_full() {
                 _ = request_volume(volume, offer, cx);
@@ -265,16 +266,14 @@ impl<'a> Creation<'a> {
 
 /// Creates a volume in an offer, and records it. A volume that no offer shows in time is given up.
 pub(crate) fn request_volume(
-    mut volume: ProjectVolume,
+    volume: VolumeRecord,
     offer: &mut Offer,
     cx: &mut Context,
 ) -> Result<(), Vec<Mismatch>> {
-    volume.stage = VolumeStage::Requested;
-    volume.missing_since_ns = Some(cx.now.mono_ns);
     offer.create_volume(&volume, cx)?;
 
-    cx.set_timer(Timer::NewVolume(volume.id.clone()), Some(CREATION_TIMEOUT));
-    cx.volumes.insert(volume, &mut cx.store);
+    cx.set_timer(Timer::NewVolume(volume.id().clone()), Some(CREATION_TIMEOUT));
+    cx.volumes.request_view(volume, cx.now.mono_ns);
     Ok(())
 }
 
@@ -287,8 +286,8 @@ pub(crate) fn check_share(
 ) -> Option<Mismatch> {
     let agent = &offer.agent().id;
     let is_of_team = |other: &str| top_level_role(other) == top_level_role(role);
-    let held = cx.volumes.on_agent(agent).filter(|volume| is_of_team(&volume.role));
-    let held_mb = held.map(|volume| volume.size_mb).sum();
+    let held = cx.volumes.views_on(agent).filter(|volume| is_of_team(volume.role()));
+    let held_mb = held.map(|volume| volume.size_mb()).sum();
 
     let free = offer.pool().remaining().filter(|resource| resource.reservations.is_empty());
     cx.growth.check_share(agent, role, held_mb, new_mb, free.disk_mb().to_f64() as u64)

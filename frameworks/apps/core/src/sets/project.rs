@@ -14,7 +14,7 @@ use super::{VolumeSet, room_for};
 use crate::context::Context;
 use crate::offer::Offer;
 use crate::rooms::{RoomId, Share, Site, Size};
-use crate::{ProjectVolume, VolumeStanding, volume_deletions};
+use crate::{VolumePhase, VolumeRecord, volume_deletions};
 
 /// The offers that a project waits for in one role.
 #[derive(Default)]
@@ -205,32 +205,28 @@ impl ProjectSets {
         }
 
         for (key, size) in sizes {
-            cx.volumes.set_fixed_size(&key, size, &mut cx.store);
+            cx.volumes.set_fixed_size(&key, size);
         }
         for (key, has_content) in deliveries {
-            cx.volumes.set_receives_files(&key, has_content, &mut cx.store);
+            cx.volumes.set_receives_files(&key, has_content);
         }
     }
 
-    /// Destroys the volumes that a user has deleted.
+    /// Destroys the deleted volumes whose tasks have ended.
     fn destroy_abandoned_volumes(&self, cx: &mut Context) {
-        let is_abandoned = |volume: &&ProjectVolume| match &volume.standing {
-            VolumeStanding::Deleted => {
-                let mount = (volume.key.clone(), volume.agent.id.clone());
-                self.users.values().all(|user| !user.activity.stopping.contains(&mount))
+        let is_abandoned = |volume: &&VolumeRecord| {
+            if volume.phase() != VolumePhase::Deleted {
+                return is_on(Bug::DeletesUnmountedVolumes)
+                    && volume.is_current()
+                    && self.set_of(volume.key()).is_none();
             }
-            VolumeStanding::Current if is_on(Bug::DeletesUnmountedVolumes) => {
-                self.set_of(&volume.key).is_none()
-            }
-            VolumeStanding::Current
-            | VolumeStanding::Prepared
-            | VolumeStanding::Replaced
-            | VolumeStanding::Rival => false,
+            let mount = (volume.key().clone(), volume.agent().id.clone());
+            self.users.values().all(|user| !user.activity.stopping.contains(&mount))
         };
 
         let abandoned = cx.volumes.of_project(&self.id).filter(is_abandoned);
-        for id in Vec::from_iter(abandoned.map(|volume| volume.id.clone())) {
-            volume_deletions::request_for_volume(&id, cx);
+        for id in Vec::from_iter(abandoned.map(|volume| volume.id().clone())) {
+            volume_deletions::request_if_deleted(&id, cx);
         }
     }
 
@@ -239,8 +235,8 @@ impl ProjectSets {
         let mut sizes: BTreeMap<(Site, &PathId, u32), Size> = BTreeMap::new();
         for set in &self.sets {
             // A set that moves has room on both agents, so that it can start on either.
-            let prepared = set.volumes.iter().find_map(|key| cx.volumes.prepared(key));
-            let agents = set.home(&cx.volumes).into_iter().chain(prepared.map(|new| &new.agent));
+            let prepared = set.volumes.iter().find_map(|key| cx.volumes.incoming(key));
+            let agents = set.home(&cx.volumes).into_iter().chain(prepared.map(|new| new.agent()));
 
             for agent in agents {
                 for (app, index) in &set.members {
@@ -266,7 +262,7 @@ impl ProjectSets {
 
         // A room without shares may still have to be freed.
         for volume in cx.volumes.of_project(&self.id) {
-            shares.entry((volume.role.clone(), volume.agent.id.clone())).or_default();
+            shares.entry((volume.role().to_owned(), volume.agent().id.clone())).or_default();
         }
         shares
     }
@@ -287,14 +283,14 @@ impl ProjectSets {
         }
 
         for volume in cx.volumes.of_project(&self.id) {
-            if !(volume.must_grow() || (volume.is_mountable() && volume.is_unconfirmed())) {
+            if !(volume.must_grow() || (volume.is_current() && volume.is_unconfirmed())) {
                 continue;
             }
-            let labels = cx.engine.labels(&(&volume.id).into());
-            let wanted = volume.demand(volume.wanted_mb.max(volume.size_mb));
-            let statement = Statement::of_owner(&wanted, &labels, &volume.agent.id);
+            let labels = cx.engine.labels(&(volume.id()).into());
+            let wanted = volume.demand(volume.wanted_mb());
+            let statement = Statement::of_owner(&wanted, &labels, &volume.agent().id);
             let demand = statement.and_then(|statement| statement.into_message(false));
-            wishes.entry(volume.role.clone()).or_default().demands.extend(demand);
+            wishes.entry(volume.role().to_owned()).or_default().demands.extend(demand);
         }
         wishes
     }

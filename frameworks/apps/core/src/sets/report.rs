@@ -1,6 +1,7 @@
 //! The reasons why an app waits for its volumes, its room or their agent.
 
 use mezzo_apps_model::{App, PathId};
+use mezzo_apps_volumes::VolumeRefusal;
 use mezzo_toolkit::{AgentProfile, Demand, Mismatch, Rejections, mark_gone_advice};
 use mezzo_types::Quantities;
 
@@ -9,7 +10,6 @@ use super::project::ProjectSets;
 use super::user::User;
 use crate::Instance;
 use crate::context::Context;
-use crate::project_volumes::VolumeWait;
 use crate::quota::Shortage;
 use crate::rooms::{RoomId, Size};
 use crate::workload::Workload;
@@ -24,9 +24,9 @@ pub(crate) struct MountReport<'a> {
 
 impl<'a> MountReport<'a> {
     /// Returns the reason why the app's tasks may run on the wrong volume, and cannot start again.
-    pub fn doubt(&self) -> Option<VolumeWait> {
+    pub fn doubt(&self) -> Option<VolumeRefusal> {
         let mut keys = self.user.members().flat_map(|(app, index)| app.volume_keys(index));
-        keys.find_map(|key| self.cx.volumes.doubt(&key))
+        keys.find_map(|key| self.cx.volumes.check_view(&key).err())
     }
 
     /// Returns whether all volumes exist, so that only their agents can help.
@@ -61,14 +61,14 @@ impl<'a> MountReport<'a> {
         }
     }
 
-    fn first_wait(&self) -> Option<(u32, VolumeWait)> {
+    fn first_wait(&self) -> Option<(u32, VolumeRefusal)> {
         let app = self.workload.app();
         let mut indexes = self.user.indexes.iter();
-        indexes.find_map(|index| Some((*index, self.cx.volumes.home(app, *index).err()?)))
+        indexes.find_map(|index| Some((*index, self.cx.volumes.agent_for(app, *index).err()?)))
     }
 
-    fn creation(&self, wait: &VolumeWait) -> Option<Creation<'a>> {
-        let VolumeWait::Missing(key) = wait else { return None };
+    fn creation(&self, wait: &VolumeRefusal) -> Option<Creation<'a>> {
+        let VolumeRefusal::Missing(key) = wait else { return None };
         Creation::of(self.project.set_of(key)?, self.project.users(), self.cx)
     }
 
@@ -99,7 +99,7 @@ impl<'a> MountReport<'a> {
         let mut unreachable =
             self.workload.instances().filter(|instance| instance.is_unreachable());
         unreachable.find_map(|Instance { app, index, agent, .. }| {
-            let home = self.cx.volumes.home(app, *index).ok()??;
+            let home = self.cx.volumes.agent_for(app, *index).ok()??;
             (home.id != agent.id).then(|| {
                 format!(
                     "the volumes of instance {index} are back on {}, but its task on the former \
@@ -115,7 +115,7 @@ impl<'a> MountReport<'a> {
     fn launch_phrase(&self, rejections: Option<&Rejections>) -> Option<String> {
         let app = self.workload.need().filter(|need| need.count > 0 && !need.is_delayed)?.app;
         let (_, index) = self.workload.due_slots(&app).next()?;
-        let home = self.cx.volumes.home(&app, index).ok()??;
+        let home = self.cx.volumes.agent_for(&app, index).ok()??;
 
         let mut rejections = rejections.into_iter().flat_map(Rejections::iter);
         let Some((_, rejection)) = rejections.find(|(agent, _)| **agent == home.id) else {
@@ -133,7 +133,7 @@ impl<'a> MountReport<'a> {
     fn update_phrase(&self) -> Option<String> {
         let app = self.workload.app();
         let index = self.workload.index_without_room()?;
-        let home = self.cx.volumes.home(app, index).ok()??;
+        let home = self.cx.volumes.agent_for(app, index).ok()??;
         let room = self.cx.rooms.get(&RoomId::of(app), &home.id)?;
         Some(format!(
             "instance {index} keeps running until {} has room for its replacement: {}",

@@ -4,9 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use mezzo_apps_model::{App, VolumeKey};
+use mezzo_apps_volumes::{VolumeRefusal, VolumeTable};
 use mezzo_toolkit::AgentProfile;
-
-use crate::project_volumes::{ProjectVolumes, VolumeWait};
 
 /// Volumes that must be on one agent.
 #[derive(Default)]
@@ -48,24 +47,23 @@ impl VolumeSet {
     }
 
     /// Returns the set's agent; `None` if the set has no volume yet.
-    pub fn home<'a>(&self, volumes: &'a ProjectVolumes) -> Option<&'a AgentProfile> {
+    pub fn home<'a>(&self, volumes: &'a VolumeTable) -> Option<&'a AgentProfile> {
         self.agents(volumes).next()
     }
 
     /// Returns whether the existing volumes are on several agents.
-    pub fn is_split(&self, volumes: &ProjectVolumes) -> bool {
+    pub fn is_split(&self, volumes: &VolumeTable) -> bool {
         let mut agents = self.agents(volumes);
         agents.next().is_some_and(|home| agents.any(|other| other.id != home.id))
     }
 
-    fn agents<'a>(&self, volumes: &'a ProjectVolumes) -> impl Iterator<Item = &'a AgentProfile> {
-        let existing = self.volumes.iter().flat_map(|key| volumes.named(key));
-        existing.filter(|volume| volume.is_mountable()).map(|volume| &volume.agent)
+    fn agents<'a>(&self, volumes: &'a VolumeTable) -> impl Iterator<Item = &'a AgentProfile> {
+        self.volumes.iter().filter_map(|key| volumes.current(key)).map(|volume| volume.agent())
     }
 
     /// Returns the reason why the records cannot tell which volumes the set has.
-    pub fn doubt(&self, volumes: &ProjectVolumes) -> Option<VolumeWait> {
-        self.volumes.iter().find_map(|key| volumes.doubt(key))
+    pub fn doubt(&self, volumes: &VolumeTable) -> Option<VolumeRefusal> {
+        self.volumes.iter().find_map(|key| volumes.check_view(key).err())
     }
 
     /// Returns each instance once, with the first of its definitions.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use mezzo_toolkit::Mismatch;
 
-use crate::ProjectVolume;
+use crate::VolumeRecord;
 use crate::context::Context;
 use crate::offer::Offer;
 use crate::workloads::Workloads;
@@ -15,14 +15,14 @@ const ABSENCE: Duration = Duration::from_secs(1);
 
 /// Grows an offered volume, and frees the rest of its reservation.
 pub(super) fn tend_offered(
-    volume: &ProjectVolume,
+    volume: &VolumeRecord,
     offer: &mut Offer,
     workloads: &Workloads,
     cx: &mut Context,
 ) {
     // The reservation of a volume that was carried over also has the resources of its last task.
     // They pass to the room, which asks for them once that task is known to have ended.
-    let holder = volume.id.instance().and_then(|id| workloads.instance(&id));
+    let holder = volume.id().instance().and_then(|id| workloads.instance(&id));
     if holder.is_some_and(|holder| holder.holds_project_volumes()) {
         return;
     }
@@ -30,38 +30,38 @@ pub(super) fn tend_offered(
     if volume.must_grow() {
         grow(volume, offer, cx);
     }
-    let reservation = cx.volume_reservation(&volume.id);
+    let reservation = cx.volume_reservation(volume.id());
     offer.change_reservation(|pool| reservation.free(pool));
 }
 
 /// Repeats the creation of an unused volume that the offer lacks. The master refuses a second
 /// volume with the same id, so this cannot replace data.
-pub(super) fn tend_absent(volume: &ProjectVolume, offer: &mut Offer, cx: &mut Context) {
-    if volume.may_have_data() || !volume.is_mountable() {
+pub(super) fn tend_absent(volume: &VolumeRecord, offer: &mut Offer, cx: &mut Context) {
+    if volume.may_have_data() || !volume.is_current() {
         return;
     }
 
     offer.await_next();
-    match volume.missing_since_ns {
+    match volume.missing_since_ns() {
         Some(since_ns) if cx.now.since(since_ns) < ABSENCE => return,
         // If the disk has filled meanwhile, the next offer brings another attempt.
         Some(_) => _ = offer.create_volume(volume, cx),
         None => {}
     }
-    cx.volumes.note_absence(&volume.id, cx.now.mono_ns);
+    cx.volumes.note_absence(volume.id(), cx.now.mono_ns);
 }
 
 /// Grows a volume as far as the offer allows.
-fn grow(volume: &ProjectVolume, offer: &mut Offer, cx: &Context) {
-    let reservation = cx.volume_reservation(&volume.id);
+fn grow(volume: &VolumeRecord, offer: &mut Offer, cx: &Context) {
+    let reservation = cx.volume_reservation(volume.id());
     let mut grow_to = |size_mb| {
         let demand = volume.demand(size_mb);
         offer.change_reservation(|pool| reservation.take_grown(pool, &demand)).err()?.pop()
     };
 
-    if let Some(Mismatch::Volume { offered_mb, .. }) = grow_to(volume.wanted_mb)
+    if let Some(Mismatch::Volume { offered_mb, .. }) = grow_to(volume.wanted_mb())
         && let free_mb @ 1.. = offered_mb.to_f64() as u64
     {
-        grow_to(volume.size_mb + free_mb);
+        grow_to(volume.size_mb() + free_mb);
     }
 }

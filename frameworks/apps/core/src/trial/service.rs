@@ -7,10 +7,10 @@ use mezzo_apps_model::{App, PathId};
 use mezzo_toolkit::Placement;
 
 use crate::context::Context;
-use crate::project_volumes::PROJECT_VOLUMES_MAX;
 use crate::workload::{Workload, min_healthy_in_update};
 use crate::workloads::Workloads;
 use crate::{Catalog, Goal, Instance, Plan, Transition};
+use mezzo_apps_volumes::PROJECT_VOLUMES_MAX;
 
 /// Maximum number of an app's instances that a trial places. Further instances are accepted.
 const INSTANCES_MAX: usize = PROJECT_VOLUMES_MAX;

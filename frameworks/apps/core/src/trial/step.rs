@@ -69,13 +69,13 @@ impl<'a> Step<'a> {
         // While a name has rival volumes, the set's agent is unknown.
         for set in sets.iter().filter(|set| set.doubt(&cx.volumes).is_none()) {
             let mut carried = carry_over.volumes.iter();
-            let carried = carried.find(|volume| set.volumes.contains(&volume.key));
+            let carried = carried.find(|volume| set.volumes.contains(volume.key()));
             let creation = match carried {
                 Some(_) => None,
                 None => Creation::for_members(set, is_tried, cx),
             };
 
-            let Some(home) = set.home(&cx.volumes).or(carried.map(|volume| &volume.agent)) else {
+            let Some(home) = set.home(&cx.volumes).or(carried.map(|volume| volume.agent())) else {
                 steps.extend(creation.map(|creation| Step::of_new_set(set, creation, &by_id)));
                 continue;
             };

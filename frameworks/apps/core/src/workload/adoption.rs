@@ -1,6 +1,7 @@
 //! A workload while its app is held, and the adoption of the instances that its records lacked.
 
 use mezzo_apps_model::PodResources;
+use mezzo_apps_volumes::{FormerInstance, InstanceDisks, VolumeCreation, VolumeRefusal};
 use mezzo_instances::{Location, Stop};
 use mezzo_proto::v1::TaskState;
 use mezzo_types::{Resources, TaskId};
@@ -10,16 +11,13 @@ use super::replacements::Replacements;
 use super::slots::SlotKey;
 use super::target::{Mark, WorkloadKind, is_active};
 use super::{Workload, counted};
-use crate::contest::Contest;
 use crate::context::Context;
-use crate::instance::{Phase, VolumeCreation};
-use crate::kept_volumes::KeptReservation;
+use crate::instance::Phase;
 use crate::stray_instance::StrayInstance;
-use crate::{AdoptionMisfit, Goal, Instance, InstanceId, Task, successors};
+use crate::{AdoptionMisfit, Goal, Instance, InstanceId, Task};
 
 impl Workload {
-    /// Distrusts the records of a backup. Their ports may belong to other tasks by now, and their
-    /// volumes may have data.
+    /// Distrusts the records of a backup. Their ports may belong to other tasks by now.
     pub fn distrust(&mut self, cx: &mut Context) {
         // The new volumes may exist by now.
         if !self.record.replacements.is_empty() {
@@ -29,14 +27,10 @@ impl Workload {
 
         self.end_rebalance(Some("the masters were restored from a backup"), cx);
         self.keep_volumes(cx);
-        for instance in self.instances().filter(|instance| instance.claims_volumes()) {
-            cx.kept.doubt_replaced(&KeptReservation::of(instance), true, &mut cx.store);
-        }
 
         for id in self.instances.ids(|_| true) {
             cx.changed_instances.insert(id.clone());
             self.instances.edit(&id, cx, |instance| {
-                instance.volume_state = instance.volume_state.max(VolumeCreation::Reserved);
                 instance.task.was_routed = false;
                 instance.task.is_stop_requested = false;
                 if instance.task.state == TaskState::TaskRunning {
@@ -85,7 +79,7 @@ impl Workload {
         };
         let mut names = stray.statuses.keys().copied().filter_map(InstanceId::split_task);
         let holds_volumes = |found: &Location| !cx.engine.volumes_in(&found.resources).is_empty();
-        let has_defined_volumes = match (self.instance(id), cx.kept.get(id)) {
+        let has_defined_volumes = match (self.instance(id), cx.volumes.left_by(id)) {
             // The volumes have passed to the project since the backup.
             _ if app.predates_mounts()
                 && app.is_resident()
@@ -135,7 +129,7 @@ impl Workload {
         };
         let Location { agent, ports, resources } = location;
         for task in task_ids {
-            cx.census.remove_stray(&agent.id, task);
+            cx.volumes.remove_stray(&agent.id, task);
         }
 
         let tasks = Vec::from_iter(task_ids.iter().filter_map(InstanceId::split_task));
@@ -150,23 +144,20 @@ impl Workload {
             }
         }
 
-        let kept = cx.kept.remove(id, &mut cx.store).map(|kept| kept.precedence);
+        let kept = cx.volumes.left_by(id).map(|volumes| volumes.former().precedence);
         let precedence = self.instance(id).map(|instance| instance.precedence).or(kept);
+        let former = FormerInstance { precedence: precedence.unwrap_or(0), incarnation };
         let stored = self.instance(id).map(|instance| instance.index);
-        let reservation = KeptReservation {
-            instance: id.clone(),
+        let own = InstanceDisks {
+            instance: id,
             index: stored.or(id.first_index()).unwrap_or_else(|| self.empty_slot().1),
-            role: app.role.clone(),
-            agent: agent.clone(),
-            disks: cx.engine.volumes_in(resources),
-            volume_state: VolumeCreation::Used,
-            precedence: precedence.unwrap_or(0),
-            incarnation,
-            is_replaced: false,
-            is_doubtful: false,
+            role: &app.role,
+            agent,
+            disks: &cx.engine.volumes_in(resources),
         };
 
-        let stopped = reservation.into_instance(&app);
+        cx.volumes.note_progress(id, VolumeCreation::Used);
+        let stopped = Instance::stopped(own, former, &app);
         let found_size = Some(size_without_volumes(resources));
         self.instances.launch(Instance { task, is_foreign: true, found_size, ..stopped }, cx);
         for stray in &strays {
@@ -221,41 +212,58 @@ impl Workload {
     /// Describes the instances without a task whose volumes may lack the current data.
     pub fn volume_doubts(&self, cx: &Context) -> Vec<String> {
         let mut doubts = Vec::new();
-        for Contest { first, .. } in &self.contests(cx) {
-            let slot = self.instances.slot((None, first.index));
+        for conflict in cx.volumes.conflicts_of(self.app()) {
+            let index = conflict.first().key().index.unwrap_or(0);
+            let slot = self.instances.slot((None, index));
             if !slot.iter().any(is_running) {
                 doubts.push(format!(
-                    "instance {} does not start until you choose its volumes; `mezzo app explain {}` then lists them",
-                    first.index,
+                    "instance {index} does not start until you choose its volumes; `mezzo app explain {}` then lists them",
                     self.id()
                 ));
             }
         }
 
-        doubts.extend(self.wait_for_successors(cx));
+        doubts.extend(self.wait_for_agents(cx));
         doubts
     }
 
     /// Describes the first instance that does not start while a missing agent may have its data.
-    pub fn wait_for_successors(&self, cx: &Context) -> Option<String> {
-        if !cx.last_restore.lacks_agents() || self.desired() == 0 {
+    pub fn wait_for_agents(&self, cx: &Context) -> Option<String> {
+        if !cx.last_restore.lacks_agents() {
+            return None;
+        }
+
+        let grants = cx.grants();
+        self.first_refusal(|index, instance| {
+            grants.check_up_to_date(&grants.volumes_of_task(self.app(), index, instance))
+        })
+    }
+
+    /// Describes the first instance with persistent volumes that gets no grant for its next task.
+    pub fn wait_for_grant(&self, cx: &Context) -> Option<String> {
+        if self.kind() != WorkloadKind::Resident {
+            return None;
+        }
+        self.first_refusal(|index, own| cx.grants().for_launch(self.app(), index, own).map(drop))
+    }
+
+    /// Describes the first instance that should start, and for which `check` fails.
+    fn first_refusal(
+        &self,
+        check: impl Fn(u32, Option<&InstanceId>) -> Result<(), VolumeRefusal>,
+    ) -> Option<String> {
+        if self.desired() == 0 {
             return None;
         }
 
         let app = self.app();
-        let (index, wait) = if app.has_mounts() {
-            self.due_slots(app)
-                .find_map(|(_, index)| Some((index, successors::wait_of_mounts(app, index, cx)?)))?
+        let (index, refusal) = if app.has_mounts() {
+            self.due_slots(app).find_map(|(_, index)| Some((index, check(index, None).err()?)))?
         } else {
             let mut waiting = self.instances().filter(|own| is_waiting(own));
-            waiting.find_map(|own| Some((own.index, successors::wait_of_instance(own, cx)?)))?
+            waiting.find_map(|own| Some((own.index, check(own.index, Some(&own.id)).err()?)))?
         };
-        Some(format!("instance {index} does not start yet, because {wait}"))
-    }
-
-    /// Returns the contests between volumes that the app could use.
-    pub fn contests(&self, cx: &Context) -> Vec<Contest> {
-        self.instances.contests(cx)
+        Some(format!("instance {index} does not start yet, because {refusal}"))
     }
 
     /// Accepts the running tasks as the app's instances.
@@ -298,7 +306,13 @@ impl Workload {
         for rival in rivals {
             // The volumes of a rival from the backup were wiped or replaced before a newer instance
             // got its index. Replaced volumes still exist.
-            if rival.is_idle() && !rival.is_foreign && cx.may_lack(&rival.id) {
+            if rival.is_idle()
+                && !rival.is_foreign
+                && cx.may_lack(&rival.id)
+                && let Some(old) = cx.volumes.of_instance(&rival.id)
+                && let Ok(grant) = cx.grants().for_retirement(&old)
+            {
+                cx.volumes.replace(grant, None);
                 self.instances.stop(&rival.id, Goal::Replaced, Stop::Retire, cx);
             } else {
                 self.instances.stop(&rival.id, Goal::Kept, Stop::Retire, cx);
@@ -315,7 +329,7 @@ impl Workload {
         }
         // No task has started during the hold, so a task shows that no user has left its volumes.
         for instance in self.instances().filter(|own| own.claims_volumes() && is_running(own)) {
-            cx.kept.doubt_replaced(&KeptReservation::of(instance), false, &mut cx.store);
+            cx.volumes.trust(&instance.id);
         }
 
         self.update_target(cx);

@@ -21,6 +21,7 @@
 //! - Starts of the app have failed twice on that agent within ten minutes.
 
 use mezzo_apps_model::App;
+use mezzo_apps_volumes::VolumeCreation;
 use mezzo_proto::v1::scheduler;
 use mezzo_toolkit::{Demand, Mismatch, Placement, Rejections, Statement};
 use mezzo_types::AgentId;
@@ -30,7 +31,6 @@ use super::places::{additional_room, check_relaunch, kept_places};
 use super::target::{Mark, WorkloadKind};
 use crate::Instance;
 use crate::context::Context;
-use crate::instance::VolumeCreation;
 use crate::queue::Need;
 use crate::rooms::RoomId;
 
@@ -65,7 +65,7 @@ impl Workload {
         if need.count > 0 && self.instances.target().is_pinned() {
             for instance in self.due_instances() {
                 let statement = self.relaunch_statement(instance, &need.app, cx);
-                let preempt = cx.config.preempt && !may_lack_volumes(instance, rejections);
+                let preempt = cx.config.preempt && !may_lack_volumes(instance, rejections, cx);
                 demands.extend(statement.and_then(|statement| statement.into_message(preempt)));
             }
         }
@@ -98,7 +98,7 @@ impl Workload {
         let may_preempt = cx.config.preempt && self.unplaced().next().is_none();
 
         let slots = self.due_slots(app).chain(self.unplaced().map(Instance::slot));
-        let homes = slots.filter_map(|(_, index)| cx.volumes.home(app, index).ok()?);
+        let homes = slots.filter_map(|(_, index)| cx.volumes.agent_for(app, index).ok()?);
         let demands = homes.take(PLACE_DEMANDS_MAX).filter_map(|home| {
             Statement::of_owner(&app.demand(), &room, &home.id)?.into_message(may_preempt)
         });
@@ -239,7 +239,7 @@ impl Workload {
         app: &App,
         cx: &Context,
     ) -> Option<Statement> {
-        check_relaunch(app, instance, cx).ok()?;
+        drop(check_relaunch(app, instance, cx).ok()?);
         if !instance.is_resident() {
             let mut statement = Statement::new(&app.demand())?;
             statement.require_agent(&instance.agent.id);
@@ -270,10 +270,10 @@ fn demand_on(agent: &AgentId, demand: &Demand) -> Option<scheduler::Demand> {
 
 /// Returns whether an instance's volumes may be missing from its agent, which no eviction can
 /// change.
-fn may_lack_volumes(instance: &Instance, rejections: &Rejections) -> bool {
+fn may_lack_volumes(instance: &Instance, rejections: &Rejections, cx: &Context) -> bool {
     let was_not_offered = rejections.iter().any(|(agent, rejection)| {
         *agent == instance.agent.id && rejection.mismatches == [Mismatch::Reservation]
     });
     instance.is_resident()
-        && (was_not_offered || instance.volume_state == VolumeCreation::Requested)
+        && (was_not_offered || cx.volumes.creation_of(&instance.id) == VolumeCreation::Requested)
 }

@@ -5,6 +5,7 @@ use std::ops::Deref;
 use std::time::Duration;
 
 use mezzo_apps_model::UnreachableStrategy;
+use mezzo_apps_volumes::{FormerInstance, VolumeCreation};
 use mezzo_instances::Stop;
 use mezzo_instances::deliberate_bug::{Bug, is_on};
 use mezzo_proto::v1::task_status::Reason;
@@ -15,10 +16,8 @@ use super::delays::DelayChange;
 use super::slots::{SlotKey, Slots};
 use super::spares::remaining_delay;
 use super::target::{Mark, Target, WorkloadKind, is_active};
-use crate::contest::Contest;
 use crate::context::Context;
-use crate::instance::{Phase, VolumeCreation, message_of};
-use crate::kept_volumes::KeptReservation;
+use crate::instance::{Phase, creation_after, message_of};
 use crate::timers::Timer;
 use crate::{Event, Goal, Instance, InstanceId, calls, volume_deletions};
 
@@ -81,15 +80,8 @@ impl Instances {
             .collect()
     }
 
-    /// Returns the contests between volumes that the app could use.
-    pub fn contests(&self, cx: &Context) -> Vec<Contest> {
-        let app = &self.target().app;
-        let mut contests = Contest::among(&app.id, self.iter(), &cx.kept);
-        contests.retain(|contest| contest.first.fits(app));
-        contests
-    }
-
     pub fn restore(&mut self, instance: Instance, cx: &mut Context) {
+        cx.volumes.attach(instance.own_disks(), instance.goal <= Goal::Stopped);
         cx.agents.add(&instance);
         if !instance.is_idle() {
             cx.writers.add(&instance);
@@ -217,10 +209,9 @@ impl Instances {
         let old = self.get(id)?.task.clone();
         let time = cx.time();
         let condition = cx.engine.conditions().get(&self.get(id)?.agent.id);
+        cx.volumes.note_progress(id, creation_after(status.state()));
         let instance = self.edit(id, cx, |instance| {
             instance.apply(status, time);
-            instance.volume_state =
-                instance.volume_state.max(VolumeCreation::implied_by(status.state()));
             instance.confirmed = true;
             instance.set_condition(&condition);
         })?;
@@ -324,11 +315,23 @@ impl Instances {
             instance.task.stopping = true;
             instance.task.is_stop_requested |= reason == Stop::Requested;
         });
+        if goal >= Goal::Kept {
+            cx.volumes.leave(id);
+        }
         match stopped.cloned() {
             Some(instance) if instance.is_idle() => self.dispose(&instance, false, cx),
             Some(instance) if instance.may_be_given_up() => _ = self.expunge(id, cx),
             _ => {}
         }
+    }
+
+    /// Stops an instance for good on a user's request, and deletes its volumes.
+    pub fn wipe(&mut self, id: &InstanceId, cx: &mut Context) {
+        let has_task = self.get(id).is_some_and(Instance::has_confirmed_task);
+        if let Ok(grant) = cx.grants().for_wipe(id, has_task) {
+            cx.volumes.delete(grant);
+        }
+        self.stop(id, Goal::Decommissioned, Stop::Requested, cx);
     }
 
     /// Stops waiting for an unreachable task. If the task returns, it is killed like any unknown
@@ -356,28 +359,34 @@ impl Instances {
         let mut slot = self.slot(instance.slot()).iter();
         let is_replaced = !instance.has_completed()
             && slot.any(|other| other.id != instance.id && other.goal == Goal::Running);
-        // These states prove that the task never ran, so its volumes are empty or missing.
-        let is_unused = instance.volume_state == VolumeCreation::Requested
-            && matches!(instance.task.state, TaskState::TaskDropped | TaskState::TaskError);
-        let is_decommissioned = instance.goal == Goal::Decommissioned;
         if instance.is_resident() {
-            if is_decommissioned || is_unused || is_on(Bug::DeletesIdleVolumes) {
-                // The request also covers the tasks that the records lack.
-                cx.last_restore.abandon(&instance.id, u64::MAX, &mut cx.store);
-                let volumes = KeptReservation::of(instance);
-                cx.kept.doubt_replaced(&volumes, false, &mut cx.store);
-                volume_deletions::request(volumes, cx);
-                self.forget(&instance.id, cx);
-            } else if matches!(instance.goal, Goal::Kept | Goal::Replaced) {
-                cx.kept.keep(KeptReservation::of(instance), &mut cx.store);
-                self.forget(&instance.id, cx);
-            }
+            self.dispose_resident(instance, cx);
         } else if instance.goal >= Goal::Decommissioned
             || is_replaced
             || (is_agent_lost && self.target().kind == WorkloadKind::PerAgent)
         {
             self.forget(&instance.id, cx);
         }
+    }
+
+    fn dispose_resident(&mut self, instance: &Instance, cx: &mut Context) {
+        let Instance { id, goal, task, precedence, .. } = instance;
+        // These states prove that the task never ran, so its volumes are empty or missing.
+        let is_unused = cx.volumes.creation_of(id) == VolumeCreation::Requested
+            && matches!(task.state, TaskState::TaskDropped | TaskState::TaskError);
+        if is_unused {
+            cx.volumes.discard_resources(id);
+        } else if *goal <= Goal::Stopped && !is_on(Bug::DeletesIdleVolumes) {
+            return;
+        }
+
+        let former = FormerInstance { precedence: *precedence, incarnation: task.incarnation };
+        if let Some(destruction) = cx.volumes.detach(id, former) {
+            // The request also covers the tasks that the records lack.
+            cx.last_restore.abandon(id, u64::MAX, &mut cx.store);
+            volume_deletions::request(&destruction, cx);
+        }
+        self.forget(id, cx);
     }
 
     /// Removes an instance, and leaves its volumes alone.
@@ -420,7 +429,7 @@ impl Instances {
         let delay = match (instance.phase(), instance.app.unreachable_strategy) {
             _ if !instance.confirmed => None,
             (Phase::Idle, _)
-                if instance.is_resident() && instance.volume_state == VolumeCreation::Requested =>
+                if cx.volumes.creation_of(&instance.id) == VolumeCreation::Requested =>
             {
                 Some(RESERVATION_TIMEOUT)
             }

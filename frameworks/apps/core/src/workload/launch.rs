@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 use std::sync::Arc;
 
 use mezzo_apps_model::{App, AppNames, GangLaunch, Launch};
+use mezzo_apps_volumes::{Grant, Launching, PROJECT_VOLUMES_MAX, VolumeCreation, VolumeRefusal};
 use mezzo_toolkit::{AgentProfile, Allocation, Demand, Mismatch, Placement};
 use mezzo_types::{AgentId, NetworkMode};
 
@@ -15,15 +16,13 @@ use super::places::{check_relaunch, refusal};
 use super::scale_order::prepare_new_volume;
 use super::slots::SlotKey;
 use super::target::{Mark, RolloutStage, WorkloadKind, active};
+use super::tasks::note_task;
 use crate::context::Context;
 use crate::gangs::placement::{self, GangPlan, Rating};
-use crate::instance::VolumeCreation;
 use crate::offer::Offer;
-use crate::project_volumes::{PROJECT_VOLUMES_MAX, VolumeWait};
 use crate::queue::Need;
 use crate::seeds::Seeds;
-use crate::volume_grant::Grant;
-use crate::{Goal, Instance, InstanceId, OfferStatistics, Task, successors, tenant};
+use crate::{Goal, Instance, InstanceId, OfferStatistics, Task, tenant};
 
 /// Number of failures after which a task starts without the images of other apps, because these may
 /// be the cause. Each app still brings its files when it starts.
@@ -331,7 +330,7 @@ impl Workload {
         }
 
         // No definition gives a gang volumes.
-        let Ok(grant) = Grant::for_task(app, 0, None, cx) else { return };
+        let Ok(grant) = cx.grants().for_launch(app, 0, None) else { return };
         let Some(run) = self.record.runs.active_mut(number) else { return };
         let (attempt, shared) = GangAttempt::begin(run, app, gang, cx);
         self.record.attempt = Some(attempt);
@@ -412,8 +411,10 @@ impl Workload {
             } else {
                 self.next_slot(template.app, &agent, cx).1
             };
-            let grant =
-                Grant::for_task(template.app, index, None, cx).map_err(|wait| vec![wait.into()])?;
+            let grant = cx
+                .grants()
+                .for_launch(template.app, index, None)
+                .map_err(|wait| vec![wait.into()])?;
             let uuid = cx.last_restore.mark(cx.ids.next_uuid());
             let new_id = InstanceId::new(self.id().clone(), uuid, index);
             let allocation = offer.take(&template.demand, &new_id, cx)?;
@@ -441,11 +442,11 @@ impl Workload {
         };
         let mut mismatches = self.bans(cx);
         mismatches.extend(refusal(app, &offer.agent().id, cx));
-        let grant = match Grant::for_task(app, index, None, cx) {
+        let grant = match cx.grants().for_launch(app, index, None) {
             Ok(grant) if mismatches.is_empty() => grant,
             Ok(_) => return Err(mismatches),
             Err(wait) => {
-                if matches!(wait, VolumeWait::Stray | VolumeWait::Inventory) {
+                if matches!(wait, VolumeRefusal::Stray | VolumeRefusal::Inventory) {
                     cx.engine.search.intensify(cx.now);
                 }
                 mismatches.push(wait.into());
@@ -475,7 +476,7 @@ impl Workload {
         if !cx.volumes.has_project_on(&app.volume_project(), agent) {
             return None;
         }
-        self.due_slots(app).find(|(_, index)| cx.volumes.is_home(app, *index, agent))
+        self.due_slots(app).find(|(_, index)| cx.volumes.are_on(app, *index, agent))
     }
 
     /// Returns all slots in which `app` may start with the volumes of its project, the most urgent
@@ -572,7 +573,7 @@ impl Workload {
             Ok(allocation) => allocation,
             Err(mismatches)
                 if mismatches != [Mismatch::Reservation]
-                    || instance.volume_state == VolumeCreation::Used =>
+                    || cx.volumes.creation_of(id) == VolumeCreation::Used =>
             {
                 return Err(mismatches);
             }
@@ -674,7 +675,8 @@ impl Workload {
                  mark-agent-gone`",
             ));
         }
-        if self.kind() == WorkloadKind::Resident && !self.contests(cx).is_empty() {
+        if self.kind() == WorkloadKind::Resident && !cx.volumes.conflicts_of(self.app()).is_empty()
+        {
             mismatches
                 .push(Mismatch::Policy("new volumes wait for the choice of contested volumes"));
         }
@@ -724,7 +726,7 @@ impl Workload {
         template: &Template,
         (id, (run, index)): (InstanceId, SlotKey),
         allocation: Allocation,
-        grant: &Grant,
+        grant: &Grant<Launching>,
         offer: &mut Offer,
         cx: &mut Context,
     ) {
@@ -805,9 +807,6 @@ impl Workload {
             volumes: allocation.volumes,
             goal: Goal::Running,
             task: Task::staged(template.app, incarnation, allocation.ports, staged_at),
-            volume_state: previous.map_or(VolumeCreation::Requested, |previous| {
-                previous.volume_state.max(VolumeCreation::Reserved)
-            }),
             confirmed: true,
             evacuating: false,
             out_of_touch_since: None,
@@ -821,7 +820,8 @@ impl Workload {
         if self.releases.watched.take_news() {
             self.save(cx);
         }
-        successors::note_task(&instance, cx);
+        cx.volumes.note_launch(grant, instance.own_disks());
+        note_task(&instance, cx);
         self.instances.launch(instance, cx);
     }
 }

@@ -23,6 +23,7 @@
 use std::sync::Arc;
 
 use mezzo_apps_model::App;
+use mezzo_apps_volumes::{Grant, Launching, VolumeRefusal};
 use mezzo_instances::{Replacement, Stop, Wait};
 use mezzo_proto::v1::TaskState;
 use mezzo_toolkit::{AcceptedResources, AgentProfile, Demand, Mismatch, Rejections};
@@ -37,11 +38,9 @@ use super::slots::{SlotKey, Slots};
 use super::target::{Mark, WorkloadKind, active};
 use crate::context::Context;
 use crate::offer::Offer;
-use crate::project_volumes::VolumeWait;
 use crate::quota::{CHECK_INTERVAL, Shortage};
 use crate::rooms::{Size, demand_outside_room};
 use crate::timers::Timer;
-use crate::volume_grant::Grant;
 use crate::{Goal, Instance, InstanceId, OfferStatistics};
 
 /// Maximum number of instances without a place that are examined after each event.
@@ -85,7 +84,7 @@ pub(super) enum NoPlace {
     #[error(transparent)]
     Consent(#[from] NoConsent),
     #[error(transparent)]
-    Volumes(#[from] VolumeWait),
+    Volumes(#[from] VolumeRefusal),
     #[error("its CPUs and memory are not reserved yet")]
     Room,
     /// The agent of the launched replacement may still refuse it.
@@ -402,7 +401,7 @@ impl Workload {
         let mut fitting = Vec::new();
         for offer in offers {
             if template.app.has_mounts()
-                && !cx.volumes.is_home(template.app, instance.index, &offer.agent().id)
+                && !cx.volumes.are_on(template.app, instance.index, &offer.agent().id)
             {
                 continue;
             }
@@ -503,8 +502,8 @@ impl Workload {
 
 /// Checks that `app` may have its volumes, and that they and its room are on the instance's agent.
 fn check_home(app: &App, instance: &Instance, cx: &Context) -> Result<(), NoPlace> {
-    Grant::for_task(app, instance.index, Some(instance), cx)?;
-    let Some(home) = cx.volumes.home(app, instance.index)? else { return Ok(()) };
+    let grant = cx.grants().for_launch(app, instance.index, Some(&instance.id))?;
+    let Some(home) = grant.agent() else { return Ok(()) };
     let is_at_home = home.id == instance.agent.id;
 
     let mut needed = Size::of(&app.demand());
@@ -561,7 +560,7 @@ pub(super) fn check_relaunch(
     app: &App,
     instance: &Instance,
     cx: &Context,
-) -> Result<Grant, Mismatch> {
-    let grant = Grant::for_task(app, instance.index, Some(instance), cx)?;
+) -> Result<Grant<Launching>, Mismatch> {
+    let grant = cx.grants().for_launch(app, instance.index, Some(&instance.id))?;
     refusal(&instance.app, &instance.agent.id, cx).map_or(Ok(grant), Err)
 }

@@ -5,11 +5,11 @@
 
 use std::collections::BTreeSet;
 
+use mezzo_apps_volumes::{VolumeCreation, VolumeTable};
 use serde::{Deserialize, Serialize};
 
 use super::slots::{SlotKey, Slots};
 use super::target::Mark;
-use crate::instance::VolumeCreation;
 use crate::{Goal, Instance};
 
 /// An index stays until its new volumes exist, because a launch can be lost.
@@ -40,10 +40,10 @@ impl Replacements {
 
     /// Removes the indexes that have their volumes, or that the app has given up by scaling down.
     /// `missing` is the number of slots that the app lacks. Returns true if an index was removed.
-    pub fn remove_ended(&mut self, slots: &Slots, missing: u32) -> bool {
+    pub fn remove_ended(&mut self, slots: &Slots, missing: u32, volumes: &VolumeTable) -> bool {
         let former_count = self.indexes.len();
         let ends_replacement = |instance: &Instance| match instance.goal {
-            Goal::Running => instance.volume_state > VolumeCreation::Requested,
+            Goal::Running => volumes.creation_of(&instance.id) > VolumeCreation::Requested,
             goal => goal == Goal::Stopped,
         };
         self.indexes.retain(|index| !slots.slot((None, *index)).iter().any(ends_replacement));

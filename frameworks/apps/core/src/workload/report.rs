@@ -13,8 +13,8 @@ use super::launch::is_waiting;
 use super::target::{Mark, WorkloadKind, active, is_active};
 use super::{Failure, ResponseCheck, Workload, gang_attempt};
 use crate::instance::Phase;
-use crate::project_volumes::PROJECT_VOLUMES_MAX;
 use crate::{Instance, InstanceId, Violation};
+use mezzo_apps_volumes::PROJECT_VOLUMES_MAX;
 
 impl Workload {
     pub fn instance(&self, id: &InstanceId) -> Option<&Instance> {

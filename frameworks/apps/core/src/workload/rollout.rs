@@ -159,7 +159,7 @@ pub(super) fn scale(
     resume_stopped_instances(instances, open_slots(instances), cx);
     if instances.target().kind == WorkloadKind::Resident
         && open_slots(instances) > 0
-        && instances.contests(cx).is_empty()
+        && cx.volumes.conflicts_of(&instances.target().app).is_empty()
     {
         reclaim_kept_volumes(instances, open_slots(instances), cx);
     }
@@ -220,11 +220,10 @@ fn resume_stopped_instances(instances: &mut Instances, count: u32, cx: &mut Cont
 /// Fills up to `count` slots with the volumes that an earlier app with the same id has left.
 fn reclaim_kept_volumes(instances: &mut Instances, count: u32, cx: &mut Context) {
     let app = instances.target().app.clone();
-    let reclaimed = volumes_to_reclaim(&app, &cx.kept, &instances.keeping(), count);
+    let reclaimed = volumes_to_reclaim(&app, &cx.volumes, &instances.keeping(), count);
 
-    for id in Vec::from_iter(reclaimed.iter().map(|kept| kept.instance.clone())) {
-        let Some(kept) = cx.kept.remove(&id, &mut cx.store) else { continue };
-        let mut instance = kept.into_instance(&app);
+    let returning = reclaimed.iter().map(|kept| Instance::returning_to(kept, &app));
+    for mut instance in Vec::from_iter(returning) {
         if instances.slot((None, instance.index)).iter().any(|other| other.goal == Goal::Running) {
             let (_, index) = instances.free_slot();
             instance.index = index;

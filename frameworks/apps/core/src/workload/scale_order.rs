@@ -17,14 +17,14 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 
 use mezzo_apps_model::{App, KillSelection, Timestamp};
+use mezzo_apps_volumes::{InstanceVolumes, VolumeCreation, VolumePhase, VolumeTable};
 use mezzo_toolkit::{Constraint, Operator, Placement};
 
 use super::instances::Instances;
 use super::slots::{SlotKey, Slots};
 use super::target::{Mark, WorkloadKind};
 use crate::context::Context;
-use crate::instance::{Phase, VolumeCreation};
-use crate::kept_volumes::{KeptReservation, KeptVolumes};
+use crate::instance::Phase;
 use crate::{Goal, Instance, InstanceId};
 
 /// The place of an instance's volumes in the order of their app.
@@ -34,8 +34,8 @@ fn volume_rank(instance: &Instance) -> VolumeRank {
     (Reverse(instance.precedence), instance.index)
 }
 
-fn kept_rank(kept: &KeptReservation) -> VolumeRank {
-    (Reverse(kept.precedence), kept.index)
+fn kept_rank(kept: &InstanceVolumes) -> VolumeRank {
+    (Reverse(kept.former().precedence), kept.index())
 }
 
 /// The order in which the instances of an app stop.
@@ -142,7 +142,7 @@ pub(super) fn put_first(instances: &mut Instances, leaving: &[SlotKey], cx: &mut
         instances.iter().partition(|instance| instance.goal == Goal::Running);
     members.sort_by_key(|member| (leaving.contains(&member.slot()), volume_rank(member)));
 
-    let kept = cx.kept.of_app(&instances.target().app.id).map(kept_rank);
+    let kept = cx.volumes.left_of(&instances.target().app.id).map(|kept| kept_rank(&kept));
     let first_other = others.into_iter().map(volume_rank).chain(kept).min();
     let ranks = members.iter().copied().map(volume_rank).chain(first_other);
     if !ranks.is_sorted_by(|earlier, later| earlier < later) {
@@ -153,8 +153,9 @@ pub(super) fn put_first(instances: &mut Instances, leaving: &[SlotKey], cx: &mut
 
 /// Keeps a new volume for the slot `key` from getting ahead of a volume that may have data.
 pub(super) fn prepare_new_volume(instances: &mut Instances, key: SlotKey, cx: &mut Context) {
-    let would_fall_behind =
-        |other: &Instance| other.precedence == 0 && other.volume_state == VolumeCreation::Used;
+    let would_fall_behind = |other: &Instance| {
+        other.precedence == 0 && cx.volumes.creation_of(&other.id) == VolumeCreation::Used
+    };
     if !instances.after(key).any(would_fall_behind) {
         return;
     }
@@ -168,7 +169,7 @@ pub(super) fn prepare_new_volume(instances: &mut Instances, key: SlotKey, cx: &m
 
 /// Puts the volumes of `ids` first, in this order.
 fn renumber(instances: &mut Instances, ids: Vec<InstanceId>, cx: &mut Context) {
-    let kept = cx.kept.of_app(&instances.target().app.id).map(|kept| kept.precedence);
+    let kept = cx.volumes.left_of(&instances.target().app.id).map(|own| own.former().precedence);
     let highest = instances.iter().map(|instance| instance.precedence).chain(kept).max();
 
     for (id, precedence) in ids.iter().rev().zip(highest.unwrap_or(0) + 1..) {
@@ -193,18 +194,21 @@ pub(super) fn instances_to_resume(slots: &Slots, count: u32) -> Vec<&Instance> {
 /// instances whose volumes are kept once their tasks end.
 pub(crate) fn volumes_to_reclaim<'a>(
     app: &App,
-    kept: &'a KeptVolumes,
+    volumes: &'a VolumeTable,
     stopping: &[&Instance],
     count: u32,
-) -> Vec<&'a KeptReservation> {
+) -> Vec<InstanceVolumes<'a>> {
     let mut candidates = Vec::new();
-    for volumes in kept.of_app(&app.id).filter(|volumes| !volumes.is_replaced && volumes.fits(app))
-    {
-        candidates.push((kept_rank(volumes), Some(volumes)));
+    for kept in volumes.left_of(&app.id) {
+        if kept.first().phase() == VolumePhase::Kept && kept.fits(app) {
+            candidates.push((kept_rank(&kept), Some(kept)));
+        }
     }
     // Older volumes must not take the place of volumes that are still in use.
-    for instance in stopping.iter().filter(|instance| KeptReservation::of(instance).fits(app)) {
-        candidates.push((volume_rank(instance), None));
+    for instance in stopping {
+        if volumes.of_instance(&instance.id).is_some_and(|own| own.fits(app)) {
+            candidates.push((volume_rank(instance), None));
+        }
     }
 
     candidates.sort_by_key(|(rank, _)| *rank);

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use mezzo_apps_model::VolumeKey;
+use mezzo_apps_volumes::VolumeCreation;
 use mezzo_instances::Stop;
 use mezzo_proto::v1::task_status::Reason;
 use mezzo_proto::v1::{TaskState, TaskStatus};
@@ -17,12 +18,9 @@ use super::{RunNews, Workload, gang_attempt, resize, rollout, scale_order};
 use crate::chronicle::failures::report_crash;
 use crate::chronicle::stops::report_forced_stop;
 use crate::context::Context;
-use crate::instance::{Phase, VolumeCreation, message_of};
-use crate::kept_volumes::KeptReservation;
+use crate::instance::{Phase, creation_after, message_of};
 use crate::plan::CarriedService;
-use crate::{
-    Error, Event, Goal, Instance, InstanceId, Irreplaceable, retired_reservations, successors,
-};
+use crate::{Error, Event, Goal, Instance, InstanceId, Irreplaceable, retired_reservations};
 
 /// The master's answer to the COMMIT of a gang.
 pub(crate) enum CommitAnswer {
@@ -57,14 +55,14 @@ impl Workload {
             return false;
         }
 
-        if VolumeCreation::implied_by(status.state()) == VolumeCreation::Used
+        if creation_after(status.state()) == VolumeCreation::Used
             && !instance.task.stopping
             && !instance.task.predates_mounts
         {
-            cx.volumes.note_use(&instance.app, instance.index, &mut cx.store);
+            cx.volumes.note_use(&instance.app, instance.index);
         }
         if status.state() == TaskState::TaskRunning {
-            successors::note_task(instance, cx);
+            note_task(instance, cx);
         }
 
         if let Some(attempt) = &mut self.record.attempt {
@@ -199,9 +197,11 @@ impl Workload {
                 self.instances.edit(id, cx, |instance| instance.place = None);
             }
             phase if phase != Phase::Stopping && cx.engine.holds.contains(self.id()) => {}
-            // The volumes were probably never created. If they were, they may hold data, so they
-            // are not released.
-            Phase::Idle => self.instances.forget(id, cx),
+            Phase::Idle => {
+                if cx.volumes.give_up(id) {
+                    self.instances.forget(id, cx);
+                }
+            }
             Phase::Unreachable => {
                 self.instances.edit(id, cx, |instance| instance.task.inactive = true);
             }
@@ -325,9 +325,11 @@ impl Workload {
 
     /// Stops an instance, which is then replaced.
     pub fn kill(&mut self, id: &InstanceId, wipe: bool, cx: &mut Context) {
-        let wipes = wipe && self.kind() == WorkloadKind::Resident;
-        let goal = if wipes { Goal::Decommissioned } else { Goal::Running };
-        self.instances.stop(id, goal, Stop::Requested, cx);
+        if wipe && self.kind() == WorkloadKind::Resident {
+            self.instances.wipe(id, cx);
+        } else {
+            self.instances.stop(id, Goal::Running, Stop::Requested, cx);
+        }
     }
 
     /// Returns the instance with this index, if it has volumes and should run.
@@ -344,27 +346,24 @@ impl Workload {
         }
     }
 
-    /// Stops a [`replaceable`](Self::replaceable) instance for good. Its index gets new volumes.
+    /// Stops a [`replaceable`](Self::replaceable) instance, whose volumes have lost their names.
+    /// Its index gets new volumes.
     pub fn replace(&mut self, instance: &Instance, cx: &mut Context) {
         self.instances.stop(&instance.id, Goal::Replaced, Stop::Requested, cx);
         self.record.replacements.insert(instance.index);
-        cx.kept.set_aside_others(&KeptReservation::of(instance), &mut cx.store);
 
         // The old data may have caused the failures, and has ruled out the offers of other agents.
         self.reset_failures(cx);
         cx.engine.demands.revive(&self.app().role);
     }
 
-    /// Gives an index the persistent volumes `new`. The instance `old` stops, and its volumes are
-    /// kept. Without such an instance, the volumes wait until the app is scaled up.
-    pub fn switch_volumes(
-        &mut self,
-        old: Option<&InstanceId>,
-        new: KeptReservation,
-        cx: &mut Context,
-    ) {
+    /// Gives an index the persistent volumes of `new`, which have no instance. The instance `old`
+    /// stops. Without such an instance, the volumes wait until the app is scaled up.
+    pub fn switch_volumes(&mut self, old: Option<&InstanceId>, new: &InstanceId, cx: &mut Context) {
+        let Some(volumes) = cx.volumes.left_by(new) else { return };
         let old = old.and_then(|id| self.instances.get(id)).cloned();
-        let mut instance = new.into_instance(old.as_ref().map_or(self.app(), |old| &old.app));
+        let app = old.as_ref().map_or(self.app(), |old| &old.app);
+        let mut instance = Instance::returning_to(&volumes, app);
         instance.goal = old.as_ref().map_or(Goal::Stopped, |old| old.goal);
 
         if let Some(old) = old {
@@ -374,30 +373,26 @@ impl Workload {
         self.instances.launch(instance, cx);
     }
 
-    /// Gives an index the persistent volumes that a user has chosen. Its instance stops, unless it
-    /// has these volumes, and its volumes are kept.
-    pub fn take_volumes(&mut self, chosen: &KeptReservation, cx: &mut Context) {
-        let slot = self.instances.slot((None, chosen.index)).iter();
-        let others = slot.filter(|other| {
-            other.id != chosen.instance
-                && other.claims_volumes()
-                && KeptReservation::of(other).claim() == chosen.claim()
-        });
-        let others = Vec::from_iter(others.cloned());
-
-        if !self.is_removed()
-            && chosen.fits(self.app())
-            && let Some(kept) = cx.kept.remove(&chosen.instance, &mut cx.store)
-        {
+    /// Gives an index the persistent volumes that a user has chosen, and stops the instances whose
+    /// volumes have lost their names to them.
+    pub fn take_volumes(
+        &mut self,
+        chosen: &InstanceId,
+        losers: &BTreeSet<InstanceId>,
+        cx: &mut Context,
+    ) {
+        let others = Vec::from_iter(losers.iter().filter_map(|id| self.instance(id)).cloned());
+        let fits = cx.volumes.left_by(chosen).is_some_and(|volumes| volumes.fits(self.app()));
+        if fits && !self.is_removed() {
             let member = others.iter().find(|other| other.goal <= Goal::Stopped);
-            self.switch_volumes(member.map(|member| &member.id), kept, cx);
+            self.switch_volumes(member.map(|member| &member.id), chosen, cx);
         }
-        for Instance { id, .. } in others {
+        for Instance { id, app, .. } in others {
             self.instances.stop(&id, Goal::Replaced, Stop::Requested, cx);
-            retired_reservations::add(id, chosen.role.clone(), cx);
+            retired_reservations::add(id, app.role.clone(), cx);
         }
 
-        // The former data may have caused the failures, and the contest has ruled out all offers.
+        // The former data may have caused the failures, and the conflict has ruled out all offers.
         self.reset_failures(cx);
         cx.engine.demands.revive(&self.app().role);
     }
@@ -454,7 +449,7 @@ impl Workload {
 
     pub(super) fn end_replacements(&mut self, cx: &mut Context) {
         let missing = self.capacity().missing_slots(&self.instances);
-        if self.record.replacements.remove_ended(&self.instances, missing) {
+        if self.record.replacements.remove_ended(&self.instances, missing, &cx.volumes) {
             // A new volume comes last, but must be ahead of the unused volumes.
             scale_order::put_first(&mut self.instances, &[], cx);
             self.save(cx);
@@ -522,6 +517,12 @@ impl Workload {
         let is_job = self.kind() == WorkloadKind::Job && !self.record.removed;
         if is_job { Ok(()) } else { Err(Error::NotAJob(self.id().clone())) }
     }
+}
+
+/// Notes that the volumes of a running or newly launched task are current.
+pub(super) fn note_task(instance: &Instance, cx: &mut Context) {
+    let Instance { id, app, index, agent, .. } = instance;
+    cx.volumes.note_task(id, (app, *index), &agent.id, cx.last_restore.open_since());
 }
 
 /// Returns whether the last status of an instance proves that it has started no process.

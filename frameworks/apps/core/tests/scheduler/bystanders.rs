@@ -3,7 +3,7 @@
 //! `stop-is-harmless`: a backup or a move stops no task of a job, and a backup stops no task of an
 //! app that has used up its restarts.
 
-use mezzo_apps_core::{Change, Goal, Instance, InstanceId, OperationRequest, VolumeStanding};
+use mezzo_apps_core::{Change, Goal, Instance, InstanceId, OperationRequest, VolumePhase};
 use mezzo_apps_model::BackupMode;
 use mezzo_apps_model::backup::{OperationKind, OperationPhase, StartBackup, StartMove};
 use mezzo_proto::v1::TaskState;
@@ -22,13 +22,13 @@ const FRAGILE: &str = "/shop/fragile";
 /// Adds a bystander to a set, and returns a request that needs the stop of that set.
 pub fn draw(world: &mut World) -> Option<OperationRequest> {
     let mut shared = volumes(world);
-    shared.retain(|own| own.standing == VolumeStanding::Current && own.key.index.is_none());
+    shared.retain(|own| own.phase() == VolumePhase::Current && own.key().index.is_none());
     let name = pick(world, &[JOB, JOB, FRAGILE]);
 
     let mut app = writer(name, &[]);
     app["cpus"] = json!(0.1);
     app["healthChecks"] = json!([]);
-    app["mezzo"]["volumes"] = json!([mount(&shared.first()?.key.name, true)]);
+    app["mezzo"]["volumes"] = json!([mount(&shared.first()?.key().name, true)]);
     if name == JOB {
         app["mezzo"]["job"] = json!({});
         app.as_object_mut().unwrap().remove("instances");

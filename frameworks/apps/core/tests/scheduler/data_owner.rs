@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use mezzo_apps_core::{Change, Command, OperationRequest, ProjectVolume, Source, VolumeStanding};
+use mezzo_apps_core::{Change, Command, OperationRequest, Source, VolumePhase, VolumeRecord};
 use mezzo_apps_model::api::RunCommand;
 use mezzo_apps_model::backup::{Direction, OperationKind, OperationPhase, StartTransfer};
 use mezzo_apps_model::{COMPOSE_SERVICE_LABEL, PathId, VolumeKey};
@@ -164,7 +164,7 @@ impl Owner {
     /// Starts a transfer. The client of an earlier transfer dies.
     fn start_transfer(&mut self, world: &mut World, direction: Direction) {
         let key = match random_volume(world) {
-            Some(volume) if world.below(4) > 0 => volume.key,
+            Some(volume) if world.below(4) > 0 => volume.key().clone(),
             _ => key(pick(world, &NAMES), 0),
         };
         let stop = world.below(4) > 0;
@@ -197,7 +197,7 @@ impl Owner {
         self.transfer = None;
         let old = volumes(world)
             .into_iter()
-            .find(|old| old.key == key && is_current(world, old.id.as_str()));
+            .find(|old| *old.key() == key && is_current(world, old.id().as_str()));
         _ = world.execute(Command::ConfirmCopy(transfer.clone()));
         let ended = world.scheduler.operation(&transfer).unwrap();
         if ended.phase != OperationPhase::Succeeded {
@@ -205,7 +205,7 @@ impl Owner {
         }
         assert!(is_current(world, &view.volume), "{ended:?}");
 
-        let old = old.map(|old| old.id.to_string()).unwrap_or_default();
+        let old = old.map(|old| old.id().to_string()).unwrap_or_default();
         let writer =
             world.cluster.live_tasks().find(|task| task.writes_to(&old) && !is_of_operation(task));
         assert!(writer.is_none(), "transfer-alone: {writer:?}");
@@ -221,15 +221,15 @@ impl Owner {
 }
 
 /// Returns the volumes that `mezzo app volumes ls` shows.
-pub fn volumes(world: &World) -> Vec<ProjectVolume> {
+pub fn volumes(world: &World) -> Vec<VolumeRecord> {
     let all = world.scheduler.project_volumes(&id(PROJECT));
-    all.filter(|volume| volume.standing != VolumeStanding::Deleted).cloned().collect()
+    all.filter(|volume| volume.phase() != VolumePhase::Deleted).cloned().collect()
 }
 
-pub fn delete(world: &mut World, volume: &ProjectVolume) -> bool {
-    let name = volume.id.as_str();
-    let is_deleted = world.execute(Command::DeleteVolumes(vec![volume.id.clone()])).is_ok()
-        && standing(world, name).is_none();
+pub fn delete(world: &mut World, volume: &VolumeRecord) -> bool {
+    let name = volume.id().as_str();
+    let is_deleted = world.execute(Command::DeleteVolumes(vec![volume.id().clone()])).is_ok()
+        && phase(world, name).is_none();
     if is_deleted {
         world.checker.wiped.push(name.to_owned());
         world.ledger().allow_deletion(name);
@@ -238,17 +238,17 @@ pub fn delete(world: &mut World, volume: &ProjectVolume) -> bool {
     is_deleted
 }
 
-pub fn keep(world: &mut World, volume: &ProjectVolume) -> bool {
+pub fn keep(world: &mut World, volume: &VolumeRecord) -> bool {
     allow_stops(world);
-    world.disks.choose(volume.id.as_str());
+    world.disks.choose(volume.id().as_str());
     let is_kept =
-        world.keep(vec![volume.id.clone()]).is_ok() && is_current(world, volume.id.as_str());
+        world.keep(vec![volume.id().clone()]).is_ok() && is_current(world, volume.id().as_str());
     if is_kept {
-        world.disks.accept(volume.id.as_str());
-        for other in volumes(world).iter().filter(|other| other.key == volume.key) {
-            world.ledger().retire(other.id.as_str());
+        world.disks.accept(volume.id().as_str());
+        for other in volumes(world).iter().filter(|other| other.key() == volume.key()) {
+            world.ledger().retire(other.id().as_str());
         }
-        world.ledger().assign(&volume.key, volume.id.as_str());
+        world.ledger().assign(volume.key(), volume.id().as_str());
     }
     is_kept
 }
@@ -261,9 +261,10 @@ pub fn replace(world: &mut World, app: &PathId, index: u32) -> bool {
     world.execute(command).unwrap();
 
     for volume in volumes(world) {
-        let is_named = harms.iter().any(|harm| harm.message.contains(&format!("'{}'", volume.key)));
-        if is_named && volume.standing == VolumeStanding::Replaced {
-            world.ledger().retire(volume.id.as_str());
+        let is_named =
+            harms.iter().any(|harm| harm.message.contains(&format!("'{}'", volume.key())));
+        if is_named && volume.phase() == VolumePhase::Replaced {
+            world.ledger().retire(volume.id().as_str());
         }
     }
     true
@@ -271,7 +272,7 @@ pub fn replace(world: &mut World, app: &PathId, index: u32) -> bool {
 
 fn keep_replaced_volume(world: &mut World) -> bool {
     let mut replaced = volumes(world);
-    replaced.retain(|volume| volume.standing == VolumeStanding::Replaced);
+    replaced.retain(|volume| volume.phase() == VolumePhase::Replaced);
     if replaced.is_empty() {
         return false;
     }
@@ -292,15 +293,15 @@ fn allow_stops(world: &mut World) {
     world.checker.killed.extend(world.cluster.live_tasks().map(|task| task.id.clone()));
 }
 
-fn standing(world: &World, id: &str) -> Option<VolumeStanding> {
-    Some(volumes(world).into_iter().find(|volume| volume.id.as_str() == id)?.standing)
+fn phase(world: &World, id: &str) -> Option<VolumePhase> {
+    Some(volumes(world).into_iter().find(|volume| volume.id().as_str() == id)?.phase())
 }
 
 fn is_current(world: &World, id: &str) -> bool {
-    standing(world, id) == Some(VolumeStanding::Current)
+    phase(world, id) == Some(VolumePhase::Current)
 }
 
-fn random_volume(world: &mut World) -> Option<ProjectVolume> {
+fn random_volume(world: &mut World) -> Option<VolumeRecord> {
     let all = volumes(world);
     (!all.is_empty()).then(|| pick(world, &all))
 }

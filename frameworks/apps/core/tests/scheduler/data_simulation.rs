@@ -7,7 +7,7 @@ use std::panic::catch_unwind;
 use std::sync::Arc;
 
 use mezzo_apps_core::{
-    AgentDisk, Change, Command, Config, DiskReading, Input, MeasuredVolume, VolumeStanding,
+    AgentDisk, Change, Command, Config, DiskReading, Input, MeasuredVolume, VolumePhase,
 };
 use mezzo_apps_model::App;
 use mezzo_instances::deliberate_bug::{Bug, switch};
@@ -208,7 +208,7 @@ impl Run {
     fn forget_lost_volumes(&mut self) {
         let world = &mut self.world;
         for (volume, (agent, _)) in world.cluster.volumes() {
-            let is_listed = volumes(world).iter().any(|listed| listed.id.as_str() == volume);
+            let is_listed = volumes(world).iter().any(|listed| listed.id().as_str() == volume);
             if self.is_restored && world.cluster.agents[agent].is_gone && !is_listed {
                 world.ledger().forget(&volume);
                 world.checker.leave(&volume);
@@ -234,8 +234,9 @@ impl Run {
             }
         }
 
-        for rival in volumes(world).iter().filter(|found| found.standing == VolumeStanding::Rival) {
-            if world.ledger().volume_of(&rival.key).is_none_or(|data| data == rival.id.as_str()) {
+        for rival in volumes(world).iter().filter(|found| found.phase() == VolumePhase::Kept) {
+            if world.ledger().volume_of(rival.key()).is_none_or(|data| data == rival.id().as_str())
+            {
                 keep(world, rival);
             }
         }
@@ -291,13 +292,13 @@ impl Run {
         let cluster = &self.world.cluster;
         let mut homes = BTreeSet::new();
         for volume in volumes(&self.world) {
-            let home = cluster.volumes().get(volume.id.as_str()).map(|(agent, _)| *agent);
+            let home = cluster.volumes().get(volume.id().as_str()).map(|(agent, _)| *agent);
             // The scheduler refuses the choice of a volume whose agent is gone.
-            let is_lost_rival = volume.standing == VolumeStanding::Rival
+            let is_lost_rival = volume.phase() == VolumePhase::Kept
                 && home.is_some_and(|agent| cluster.agents[agent].is_gone);
 
-            if (volume.standing == VolumeStanding::Current || is_lost_rival)
-                && app.volume_keys(index).contains(&volume.key)
+            if (volume.phase() == VolumePhase::Current || is_lost_rival)
+                && app.volume_keys(index).contains(volume.key())
             {
                 homes.insert(home);
             }

@@ -357,7 +357,7 @@ fn apps_do_not_return_to_their_old_volumes_on_a_deactivated_agent() {
     let mut world = shop();
     let source = home(&world);
     let old =
-        Vec::from_iter(world.scheduler.project_volumes(&id("/shop")).map(|own| own.id.clone()));
+        Vec::from_iter(world.scheduler.project_volumes(&id("/shop")).map(|own| own.id().clone()));
     succeed(&mut world, move_db());
 
     world.cluster.set_deactivated(source, true);

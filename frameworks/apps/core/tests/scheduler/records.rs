@@ -46,8 +46,19 @@ const SAMPLES: [&str; 21] = [
     include_str!("records/20.tsv"),
     include_str!("records/21.tsv"),
 ];
-/// Fields that are still read, but no longer written.
-const FORMER_FIELDS: [&str; 3] = ["step", "volume/standing/Incoming", "workload/hold/Paused"];
+/// The fields that only migrations read, without their parts.
+const FORMER_FIELDS: [&str; 10] = [
+    "history",
+    "instance/volume_state",
+    "kept",
+    "operation/work/Set/destination/volumes/Instance/disks",
+    "operation/work/Set/selector/Instance",
+    "operation/work/Set/selector/Project",
+    "step",
+    "volume/stage",
+    "volume/standing",
+    "workload/hold/Paused",
+];
 
 fn parse(sample: &str) -> Records {
     let records = sample.lines().map(|line| line.split_once('\t').unwrap());
@@ -214,7 +225,7 @@ fn records_of_found_volumes() -> Records {
 
     world.restore(&backup);
     world.run(60.0);
-    world.records.retain(|key, _| key.starts_with("kept:found"));
+    world.records.retain(|key, _| key.starts_with("volume:found"));
     world.records
 }
 
@@ -224,7 +235,7 @@ fn records_of_proven_volumes() -> Records {
     world.restore(&world.records.clone());
     world.run(1.0);
 
-    world.records.retain(|key, _| key.starts_with("history:"));
+    world.records.retain(|key, _| key.starts_with("volume:"));
     world.records
 }
 
@@ -336,8 +347,10 @@ fn records_of_operations() -> Records {
     }
     world.run(30.0);
 
-    let tables = ["storage:", "operation:", "history:", "volume:/blog"];
-    world.records.retain(|key, _| tables.iter().any(|table| key.starts_with(table)));
+    let tables = ["storage:", "operation:", "volume:/blog", "volume:old"];
+    world.records.retain(|key, _| {
+        tables.iter().any(|table| key.starts_with(table)) || key.ends_with("@fixed")
+    });
     world.records.into_iter().chain(retired).collect()
 }
 
@@ -375,7 +388,9 @@ fn every_stored_field_has_a_sample_and_keeps_its_name() {
     }
     let written = fields(&records);
     let sampled = BTreeSet::from_iter(SAMPLES.iter().flat_map(|sample| fields(&parse(sample))));
-    assert_eq!(Vec::from_iter(written.symmetric_difference(&sampled)), FORMER_FIELDS);
+    let mut differing = Vec::from_iter(written.symmetric_difference(&sampled));
+    differing.retain(|path| !FORMER_FIELDS.iter().any(|own| path.starts_with(&format!("{own}/"))));
+    assert_eq!(differing, FORMER_FIELDS);
 }
 
 #[test]
@@ -470,6 +485,33 @@ fn each_sample_is_migrated_once_whichever_write_a_crash_interrupts() {
 }
 
 #[test]
+fn migration_keeps_histories_and_the_volumes_of_a_running_move() {
+    let old = parse(SAMPLES[19]);
+    let mut world = World::new(0);
+    world.records = old.clone();
+    world.fail_over();
+
+    let parsed = |records: &Records, table: &str| {
+        let of_table = records.iter().filter(|(key, _)| key.starts_with(table));
+        Vec::from_iter(of_table.map(|(_, value)| serde_json::from_slice::<Value>(value).unwrap()))
+    };
+    let volumes = parsed(&world.records, "volume:");
+    let record = |id: &str| volumes.iter().find(|volume| volume["id"] == id);
+
+    let mut histories = parsed(&old, "history:");
+    histories.retain(|entry| record(entry[0].as_str().unwrap()).is_some());
+    assert!(!histories.is_empty());
+    for entry in histories {
+        assert_eq!(record(entry[0].as_str().unwrap()).unwrap()["history"], entry[1]);
+    }
+
+    let operations = parsed(&old, "operation:");
+    let mut copies = operations.iter().map(|own| &own["work"]["Set"]["destination"]["volumes"]);
+    let instance = copies.find_map(|own| own["Instance"]["instance"].as_str()).unwrap();
+    assert_eq!(record(&format!("{instance}#data")).unwrap()["attachment"], "Resource");
+}
+
+#[test]
 fn records_of_a_newer_release_are_refused() {
     let records = [("framework:format".to_owned(), b"1000".to_vec())];
     let now = Now { mono_ns: 1, unix_ns: 1 };
@@ -481,7 +523,7 @@ fn records_of_a_newer_release_are_refused() {
 
 #[test]
 fn unreadable_record_holds_only_its_app_until_it_is_readable_or_adopted() {
-    for table in ["version", "workload", "instance", "plan"] {
+    for table in ["version", "workload", "instance", "plan", "volume"] {
         for is_adopted in [false, true] {
             let canary = json!({"mezzo": {"canary": 1}});
             let mut world = World::running(2, &[resident("/db", 1), app("/web", 1, canary)]);

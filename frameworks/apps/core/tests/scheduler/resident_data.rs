@@ -1,9 +1,9 @@
 //! Backups, restores and moves of Marathon's persistent volumes.
 
 use mezzo_apps_core::{Change, Command, Error, OperationRequest, VolumeId};
-use mezzo_apps_model::COMPOSE_SERVICE_LABEL;
 use mezzo_apps_model::api::VolumeState::{self, Contested, Kept, Used};
 use mezzo_apps_model::backup::{OperationPhase, StartMove};
+use mezzo_apps_model::{COMPOSE_SERVICE_LABEL, Definitions};
 use mezzo_backups::{ErrorKind, Repository};
 use serde_json::json;
 
@@ -143,11 +143,12 @@ fn adopt(world: &mut World) {
 
 /// Chooses a persistent volume by its persistence id.
 pub fn choose(world: &mut World, volume: &str) -> Result<(), Error> {
-    let instance = volume.parse::<VolumeId>().unwrap().instance().unwrap();
+    let volume: VolumeId = volume.parse().unwrap();
+    let instance = volume.instance().unwrap();
     let tasks = world.scheduler.instances(&instance.app).map(|own| own.task_id().to_string());
     world.checker.killed.extend(tasks);
 
-    world.execute(Command::KeepPersistentVolumes([instance].into(), world.listing()))
+    world.execute(Command::KeepVolumes(vec![volume], world.listing()))
 }
 
 /// Chooses a volume that the checks know as former data.
@@ -315,4 +316,26 @@ fn refuses_a_compose_service_of_the_previous_release() {
     let mut world = running(&[service]);
 
     assert!(refusal(&mut world, move_db()).contains("first apply its Compose file"));
+}
+
+#[test]
+fn returning_app_waits_for_a_choice_that_the_backup_of_the_masters_lacks() {
+    let mut world = database();
+    world.ledger = None;
+    let (_, first) = world.volumes(DB).remove(0);
+    succeed(&mut world, move_db());
+    let removal = Definitions { removed: [id(DB)].into(), ..Definitions::default() };
+    world.change(Change::Define(removal));
+    world.run(30.0);
+    let backup = world.records.clone();
+
+    let definition = with_image(resident(DB, 1), "db:1");
+    world.put(std::slice::from_ref(&definition));
+    world.run(30.0);
+    return_to(&mut world, &first);
+    restore_without_task(&mut world, &backup);
+    world.put(&[definition]);
+    world.run(60.0);
+
+    assert_waits_for_choice(&mut world);
 }

@@ -1,8 +1,8 @@
 //! Apps that mount volumes of their project: placement, rooms, lost agents and deletions.
 
 use mezzo_apps_core::{
-    AgentDisk, Change, Command, DiskReading, Error, Immovable, Input, InstanceId, VolumeError,
-    VolumeId, VolumeStanding,
+    AgentDisk, Change, ChoiceError, Command, DiskReading, Error, Immovable, Input, InstanceId,
+    VolumeId, VolumePhase, VolumeRefusal,
 };
 use mezzo_apps_model::api::RunCommand;
 use mezzo_apps_model::backup::{Direction, StartTransfer};
@@ -43,9 +43,9 @@ fn room_mb(world: &World, agent: usize) -> f64 {
     reserved(world, agent).mem_mb().to_f64()
 }
 
-fn volumes(world: &World, standing: &VolumeStanding) -> Vec<VolumeId> {
+fn volumes(world: &World, phase: VolumePhase) -> Vec<VolumeId> {
     let all = world.scheduler.project_volumes(&id("/shop"));
-    all.filter(|volume| volume.standing == *standing).map(|volume| volume.id.clone()).collect()
+    all.filter(|volume| volume.phase() == phase).map(|volume| volume.id().clone()).collect()
 }
 
 /// Carries out a command with which a user gives up tasks or data.
@@ -78,13 +78,13 @@ fn assert_explains(world: &World, app: &str, phrase: &str) {
     assert!(world.explain(app).contains(phrase), "{}", world.explain(app));
 }
 
-/// Returns the records of a volume in each standing but `Rival`, and of an import.
+/// Returns the records of a volume in each phase but `Kept`, and of an import.
 pub fn records() -> Records {
     let mut db = replicated(1);
     db["container"] = json!({"docker": {"image": "db"}});
     let mut world = World::running(1, &[db]);
     replace_db(&mut world);
-    let first = volumes(&world, &VolumeStanding::Replaced);
+    let first = volumes(&world, VolumePhase::Replaced);
     replace_db(&mut world);
     force(&mut world, Command::DeleteVolumes(first)).unwrap();
 
@@ -184,7 +184,7 @@ fn lost_accept_is_repeated_or_placed_again() {
         let mut world = World::new(1);
         world.put(&[user(DB, 1000, &["data"])]);
         run_until_accept(&mut world);
-        let requested = volumes(&world, &VolumeStanding::Current);
+        let requested = volumes(&world, VolumePhase::Current);
 
         world.fail_over();
         world.cluster.add_agent();
@@ -194,7 +194,7 @@ fn lost_accept_is_repeated_or_placed_again() {
         world.run(if is_agent_lost { 25.0 } else { 5.0 });
 
         assert_eq!(agent_of(&world, DB), usize::from(is_agent_lost));
-        assert_eq!(volumes(&world, &VolumeStanding::Current) != requested, is_agent_lost);
+        assert_eq!(volumes(&world, VolumePhase::Current) != requested, is_agent_lost);
         assert_eq!(world.cluster.volumes().len(), 1);
     }
 }
@@ -348,9 +348,9 @@ fn replace_starts_the_whole_set_anew_and_keep_returns_to_the_old_data() {
     assert_eq!([DB, WEB].map(|app| world.tasks(app, |task| task.agent)), [[1 - home]; 2]);
     assert_eq!((world.cluster.volumes().len(), room_mb(&world, home)), (4, 0.0));
 
-    let old = volumes(&world, &VolumeStanding::Replaced);
+    let old = volumes(&world, VolumePhase::Replaced);
     let partial = world.keep(old[..1].to_vec());
-    assert!(matches!(partial, Err(Error::Volume(VolumeError::Split { .. }))));
+    assert!(matches!(partial, Err(Error::Choice(ChoiceError::Split { .. }))));
     force_keep(&mut world, old).unwrap();
     assert_eq!(world.views(WEB), before);
 }
@@ -369,7 +369,7 @@ fn return_to_the_volume_of_a_cut_off_agent_waits_for_its_old_task() {
         world.run(5.0);
 
         replace_db(&mut world);
-        let old = volumes(&world, &VolumeStanding::Replaced);
+        let old = volumes(&world, VolumePhase::Replaced);
         force_keep(&mut world, old).unwrap();
         world.cluster.set_unreachable(home, true);
         world.run(5.0);
@@ -398,7 +398,7 @@ fn apps_do_not_return_to_a_volume_whose_agent_is_gone() {
     world.run(5.0);
     let tasks = world.ids(DB);
 
-    let old = volumes(&world, &VolumeStanding::Replaced);
+    let old = volumes(&world, VolumePhase::Replaced);
     let error = force_keep(&mut world, old).unwrap_err().to_string();
     assert!(error.contains("has left the cluster"), "{error}");
     assert_eq!(world.ids(DB), tasks);
@@ -408,9 +408,9 @@ fn apps_do_not_return_to_a_volume_whose_agent_is_gone() {
 fn only_a_request_for_the_volume_deletes_it() {
     let mut world = shop(1);
     let before = world.views(DB);
-    let delete = Command::DeleteVolumes(volumes(&world, &VolumeStanding::Current));
+    let delete = Command::DeleteVolumes(volumes(&world, VolumePhase::Current));
     let refusal = world.execute(delete.clone());
-    assert!(matches!(refusal, Err(Error::Volume(VolumeError::Mounted { .. }))));
+    assert!(matches!(refusal, Err(Error::Volume(VolumeRefusal::Mounted { .. }))));
 
     world.kill(&world.ids(DB)[0], true).unwrap();
     world.change(Change::RemoveApp(id(WEB)));
@@ -448,7 +448,7 @@ fn unreadable_record_gives_no_empty_volume() {
 
     world.cluster.rejoin(before[0].0);
     world.run(60.0);
-    let found = volumes(&world, &VolumeStanding::Rival).remove(0);
+    let found = volumes(&world, VolumePhase::Kept).remove(0);
     force_keep(&mut world, vec![found]).unwrap();
     world.fail_over();
     assert_eq!(world.views(DB), before);
@@ -482,7 +482,7 @@ fn two_volumes_of_one_name_wait_for_a_choice() {
     let mut world = World::running(1, &[user(DB, 100, &["data"])]);
     let backup = world.records.clone();
     replace_db(&mut world);
-    let newer = volumes(&world, &VolumeStanding::Current).remove(0);
+    let newer = volumes(&world, VolumePhase::Current).remove(0);
     let task = world.ids(DB);
 
     world.restore(&backup);

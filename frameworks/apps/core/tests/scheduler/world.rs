@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use mezzo_apps_core::{
     Change, Command, Config, Effect, Error, Event, FoundSecrets, Goal, Input, InstanceId, Listing,
-    OperationRequest, Plan, Request, Scheduler, Source, VolumeId, VolumeStanding, WaitingTask,
+    OperationRequest, Plan, Request, Scheduler, Source, VolumeId, VolumePhase, WaitingTask,
 };
 use mezzo_apps_model::api::{DeploymentState, Progress, StartRun};
 use mezzo_apps_model::backup::{Operation, OperationPhase};
@@ -587,8 +587,8 @@ impl World {
         }
 
         let mut all = self.scheduler.project_volumes(&PathId::root());
-        let found = all.find(|found| found.id.as_str() == volume)?;
-        (found.standing == VolumeStanding::Current).then(|| found.key.clone())
+        let found = all.find(|found| found.id().as_str() == volume)?;
+        (found.phase() == VolumePhase::Current).then(|| found.key().clone())
     }
 
     /// Exempts the tasks that an operation stops from the minimum health.

@@ -1,19 +1,18 @@
 //! New volumes for names of a project.
 
+use mezzo_apps_volumes::disk_demand;
 use mezzo_toolkit::{AgentProfile, Demand, Mismatch};
 use serde::{Deserialize, Serialize};
 
 use super::NewVolume;
 use crate::context::Context;
 use crate::offer::Offer;
-use crate::operations::data::{CurrentVolume, Data};
-use crate::project_volumes::{VolumeStage, disk_demand};
+use crate::operations::data::Data;
 use crate::rooms::{Room, RoomId, Size};
 use crate::sets::{check_share, request_volume};
-use crate::{ProjectVolume, VolumeId, VolumeStanding};
+use crate::{VolumeId, VolumePhase, VolumeRecord};
 
-/// Volumes in the standing [`Prepared`](VolumeStanding::Prepared). Their project reserves the room
-/// beside them.
+/// [Incoming](VolumePhase::Incoming) views. Their project reserves the room beside them.
 #[derive(Serialize, Deserialize)]
 #[serde(transparent)]
 pub(super) struct ProjectCopies {
@@ -27,18 +26,22 @@ struct PlannedCopy {
 }
 
 impl PlannedCopy {
-    fn record<'a>(&self, cx: &'a Context) -> Option<&'a ProjectVolume> {
+    fn record<'a>(&self, cx: &'a Context) -> Option<&'a VolumeRecord> {
         let volume = cx.volumes.get(self.id.as_ref()?)?;
-        (volume.standing == VolumeStanding::Prepared).then_some(volume)
+        (volume.phase() == VolumePhase::Incoming).then_some(volume)
     }
 
     fn create(&mut self, offer: &mut Offer, cx: &mut Context) -> Result<(), Vec<Mismatch>> {
         let NewVolume { key, size_mb, fixed_mb } = self.wanted.clone();
         let id = VolumeId::for_import(&key, cx.ids.next_uuid());
 
-        let mut volume = ProjectVolume::new(id.clone(), key, offer.role(), offer.agent(), size_mb);
-        volume.standing = VolumeStanding::Prepared;
-        volume.fixed_mb = fixed_mb;
+        let volume = VolumeRecord::planned(
+            (id.clone(), key),
+            offer.role(),
+            offer.agent(),
+            size_mb,
+            fixed_mb,
+        );
         request_volume(volume, offer, cx)?;
 
         self.id = Some(id);
@@ -53,12 +56,12 @@ impl ProjectCopies {
     }
 
     pub fn ids(&self, cx: &Context) -> Option<Vec<VolumeId>> {
-        self.entries.iter().map(|entry| Some(entry.record(cx)?.id.clone())).collect()
+        self.entries.iter().map(|entry| Some(entry.record(cx)?.id().clone())).collect()
     }
 
-    pub fn follow(&mut self, sources: &[CurrentVolume]) {
+    pub fn follow(&mut self, sources: &[VolumeRecord]) {
         for (entry, source) in self.entries.iter_mut().zip(sources) {
-            entry.wanted.size_mb = entry.wanted.size_mb.max(source.size_mb);
+            entry.wanted.size_mb = entry.wanted.size_mb.max(source.size_mb());
         }
     }
 
@@ -106,8 +109,8 @@ impl ProjectCopies {
             match entry.record(cx) {
                 _ if offer.is_full() => break,
                 None if may_create => entry.create(offer, cx)?,
-                Some(volume) if volume.size_mb < size_mb && offer.has_volume(&volume.id) => {
-                    let reservation = cx.volume_reservation(&volume.id);
+                Some(volume) if volume.size_mb() < size_mb && offer.has_volume(volume.id()) => {
+                    let reservation = cx.volume_reservation(volume.id());
                     let demand = volume.demand(size_mb);
                     offer.change_reservation(|pool| reservation.take_grown(pool, &demand))?;
                 }
@@ -121,7 +124,7 @@ impl ProjectCopies {
     pub fn are_reserved(&self, data: &Data, agent: &AgentProfile, cx: &Context) -> bool {
         let has_volumes = self.entries.iter().all(|entry| {
             let record = entry.record(cx);
-            record.is_some_and(|new| !new.is_unconfirmed() && new.size_mb >= entry.wanted.size_mb)
+            record.is_some_and(|new| !new.is_unconfirmed() && new.size_mb() >= entry.wanted.size_mb)
         });
         let has_rooms = data.apps().into_iter().all(|app| {
             let room = cx.rooms.get(&RoomId::of(app), &agent.id);
@@ -131,16 +134,10 @@ impl ProjectCopies {
         has_volumes && (has_rooms || super::is_home(agent, data))
     }
 
-    pub fn make_current(self, cx: &mut Context) {
-        for id in self.entries.into_iter().filter_map(|entry| entry.id) {
-            cx.volumes.make_current(&id, VolumeStage::Used, &mut cx.store);
-        }
-    }
-
     pub fn discard(self, cx: &mut Context) {
         let records = self.entries.iter().filter_map(|entry| entry.record(cx));
-        for id in Vec::from_iter(records.map(|volume| volume.id.clone())) {
-            cx.volumes.set_standing(&id, VolumeStanding::Deleted, &mut cx.store);
+        for id in Vec::from_iter(records.map(|volume| volume.id().clone())) {
+            cx.volumes.discard(&id);
         }
     }
 }

@@ -7,14 +7,16 @@ use mezzo_apps_model::{App, Invalid, PathId, ProjectMount, VolumeKey, check_volu
 use mezzo_types::validate_role;
 
 use super::TransferWork;
-use crate::operations::data::{Data, check_availability};
+use crate::operations::data::Data;
+use crate::operations::destination::check_count;
 use crate::operations::plan::PlannedOperation;
-use crate::operations::selector::Selector;
+use crate::operations::selection;
 use crate::operations::standstill::Standstill;
 use crate::operations::work::Work;
 use crate::operations::{OperationError, Operations, View};
 use crate::workload::Workload;
-use crate::{Error, Instance, VolumeId, successors};
+use crate::{Error, Instance, VolumeId};
+use mezzo_apps_volumes::Selector;
 
 /// The reason why a transfer cannot begin.
 #[derive(Debug, thiserror::Error)]
@@ -79,16 +81,16 @@ pub(in crate::operations) fn plan_transfer(
 
     let current = view.cx.volumes.current(&key);
     let (role, fixed_mb) = match (current, mounts.first()) {
-        (Some(volume), _) => (&volume.role, volume.fixed_mb),
-        (None, Some((app, mount))) => (&app.role, mount.size),
-        (None, None) => (role.as_ref().unwrap_or(&view.cx.config.default_role), None),
+        (Some(volume), _) => (volume.role(), volume.fixed_mb()),
+        (None, Some((app, mount))) => (app.role.as_str(), mount.size),
+        (None, None) => (role.as_deref().unwrap_or(&view.cx.config.default_role), None),
     };
     validate_role(role).map_err(OperationError::from)?;
     let work = TransferWork {
         direction,
         key: key.clone(),
         fixed_mb,
-        current: current.map(|volume| (volume.id.clone(), volume.agent.clone())),
+        current: current.map(|volume| (volume.id().clone(), volume.agent().clone())),
         destination: None,
         standstill: Standstill::default(),
         stopped: BTreeSet::new(),
@@ -96,14 +98,14 @@ pub(in crate::operations) fn plan_transfer(
     };
 
     let selector = work.selector();
-    check_availability(&selector, view)?;
+    drop(view.cx.grants().for_new_copy(&selector)?);
     if let Some(other) = operations.working_on(&selector).next() {
         return Err(OperationError::Busy { kind: other.kind(), id: other.id().to_owned() }.into());
     }
     check_users(&key, &mounts, view)?;
     check_volume(&work, &selector, view)?;
 
-    let obstacles = selector.obstacles(work.kind(), view);
+    let obstacles = selection::obstacles(&selector, work.kind(), view);
     if direction == Direction::Export {
         check_interruption(&key, &obstacles, view)?;
     }
@@ -117,7 +119,7 @@ pub(in crate::operations) fn plan_transfer(
     let set = DataSet {
         owner: key.project.clone(),
         of_project: true,
-        role: role.clone(),
+        role: role.to_owned(),
         volumes: vec![key.to_string()],
         apps: apps.into_iter().collect(),
     };
@@ -141,8 +143,9 @@ fn choose_index(
     view: View,
 ) -> Result<Option<u32>, TransferError> {
     let of_project = view.cx.volumes.of_project(&key.project);
-    let existing = of_project.filter(|volume| volume.key.name == key.name && volume.claims_name());
-    let mut known = BTreeSet::from_iter(existing.map(|volume| volume.key.index));
+    let existing =
+        of_project.filter(|volume| volume.key().name == key.name && volume.claims_name());
+    let mut known = BTreeSet::from_iter(existing.map(|volume| volume.key().index));
     for (app, mount) in mounts {
         let last = app.instances.saturating_sub(1);
         known.extend([0, last].map(|index| app.volume_key(mount, index).index));
@@ -174,19 +177,13 @@ fn check_users(key: &VolumeKey, mounts: &[AppMount], view: View) -> Result<(), T
 /// Checks that the volume can be read, or that a new volume can join its set.
 fn check_volume(work: &TransferWork, selector: &Selector, view: View) -> Result<(), Error> {
     let TransferWork { key, .. } = work;
-    match (work.direction, &work.current) {
+    match (work.direction, view.cx.volumes.current(key)) {
         (Direction::Export, None) => return Err(TransferError::NoVolume(key.clone()).into()),
-        (Direction::Export, Some((id, _))) if successors::may_exist(id, view.cx) => {
-            let wait = successors::wait(key.clone(), [id]);
-            return Err(OperationError::Unavailable(wait.to_string()).into());
-        }
+        (Direction::Export, Some(volume)) => view.cx.grants().check_up_to_date(&[volume])?,
         (Direction::Import, _) if !VolumeId::fits(key) => {
             return Err(TransferError::LongName(key.clone()).into());
         }
-        (Direction::Import, _) if !view.cx.volumes.has_room_for(&key.project, 1) => {
-            return Err(OperationError::ProjectFull(key.project.clone()).into());
-        }
-        _ => {}
+        (Direction::Import, _) => check_count(selector, &view.cx.volumes)?,
     }
 
     let data = Data::of(selector, view);

@@ -1,15 +1,15 @@
-//! The persistence ids of the projects' volumes.
+//! The persistence ids of volumes, and the names of their records.
 
 use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 
-use mezzo_apps_model::{PathId, VolumeKey, check_volume_name};
+use mezzo_apps_model::{InstanceId, PathId, VolumeKey, check_volume_name};
 use mezzo_types::Uuid16;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use serde::{Deserialize, Serialize};
 
-use crate::InstanceId;
+use crate::Attachment;
 
 /// Maximum length of a persistence id, which must be a valid file name. It leaves 199 bytes for the
 /// project's id and the volume's name. In the name, each byte other than a letter, a digit, `-` and
@@ -19,13 +19,13 @@ const BYTES_MAX: usize = 255;
 const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_');
 /// The start of the label of a volume's reservation. The id of an instance cannot contain '@'.
 const PREFIX: &str = "volume@";
-/// The same for a volume that an import fills. Both prefixes have one length.
+/// The same for a volume that an operation fills. Both prefixes have one length.
 const IMPORT_PREFIX: &str = "import@";
 
-/// The persistence id of a project's volume: `volume@UUID@shop#data`, followed by `@INDEX` if each
-/// replica has its own volume. The part before '#' is the label of the volume's reservation.
+/// The persistence id of a volume. The part before '#' is the label of the volume's reservation.
 ///
-/// A volume that was carried over from an instance keeps its id, `INSTANCE#NAME`.
+/// A project's volume has `volume@UUID@shop#data`, followed by `@INDEX` if each replica has its own
+/// volume. An instance's volume has `INSTANCE#NAME`, and keeps that if it passes to a project.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct VolumeId {
@@ -34,17 +34,17 @@ pub struct VolumeId {
     project: PathId,
 }
 
-/// A text that is not the persistence id of a project's volume.
+/// A text that is not the persistence id of a volume.
 #[derive(Debug, thiserror::Error)]
 #[error("invalid volume id")]
 pub struct InvalidVolumeId;
 
 impl VolumeId {
-    pub(crate) fn new(key: &VolumeKey, uuid: Uuid16) -> VolumeId {
+    pub fn new(key: &VolumeKey, uuid: Uuid16) -> VolumeId {
         VolumeId::with_prefix(PREFIX, key, uuid)
     }
 
-    pub(crate) fn for_import(key: &VolumeKey, uuid: Uuid16) -> VolumeId {
+    pub fn for_import(key: &VolumeKey, uuid: Uuid16) -> VolumeId {
         VolumeId::with_prefix(IMPORT_PREFIX, key, uuid)
     }
 
@@ -54,13 +54,13 @@ impl VolumeId {
     }
 
     /// Returns whether a key is short enough for an id, with any index.
-    pub(crate) fn fits(key: &VolumeKey) -> bool {
+    pub fn fits(key: &VolumeKey) -> bool {
         let longest = VolumeKey { index: Some(u32::MAX), ..key.clone() };
         VolumeId::new(&longest, Uuid16([0; 16])).text.len() <= BYTES_MAX
     }
 
     /// Returns the id of an instance's persistent volume.
-    pub(crate) fn of_instance(instance: &InstanceId, name: &str) -> VolumeId {
+    pub fn of_instance(instance: &InstanceId, name: &str) -> VolumeId {
         let project = instance.app.parent().unwrap_or_default();
         VolumeId { text: format!("{instance}#{name}").into(), uuid: instance.uuid, project }
     }
@@ -76,7 +76,8 @@ impl VolumeId {
         format!("{:08x}", self.text.bytes().fold(0, mix))
     }
 
-    pub(crate) fn project(&self) -> &PathId {
+    /// Returns the volume's project, or the group of its app.
+    pub fn project(&self) -> &PathId {
         &self.project
     }
 
@@ -85,7 +86,7 @@ impl VolumeId {
         self.text.split_once('#').map_or("", |(_, name)| name)
     }
 
-    pub(super) fn is_of_import(&self) -> bool {
+    pub(crate) fn is_of_import(&self) -> bool {
         self.text.starts_with(IMPORT_PREFIX)
     }
 
@@ -95,21 +96,26 @@ impl VolumeId {
     }
 
     /// Returns the key that the id contains, unless the volume was carried over.
-    pub(super) fn key(&self) -> Option<VolumeKey> {
+    pub fn key(&self) -> Option<VolumeKey> {
         split_prefix(&self.text)?;
         decode_name(self.project.clone(), self.disk_name())
     }
 
     /// Returns the name of the volume's record. It contains the key, so that an unreadable record
     /// still shows that its volume exists.
-    pub(super) fn record_name(&self, key: &VolumeKey) -> String {
-        format!("{}@{}@{}", key.project, self.uuid, encode_name(key))
+    pub(crate) fn record_name(&self, key: &VolumeKey, attachment: Attachment) -> String {
+        match (attachment, self.text.split_once('#')) {
+            (Attachment::Resource, Some((instance, name))) => {
+                format!("{instance}@{}", utf8_percent_encode(name, ENCODED))
+            }
+            _ => format!("{}@{}@{}", key.project, self.uuid, encode_name(key)),
+        }
     }
 }
 
-/// Returns the key in a result of [`VolumeId::record_name`].
-pub(super) fn key_of_record(name: &str) -> Option<VolumeKey> {
-    let (project, rest) = name.split_once('@')?;
+/// Returns the key in the [name](VolumeId::record_name) of a view's record.
+pub(crate) fn key_of_record(name: &str) -> Option<VolumeKey> {
+    let (project, rest) = name.split_once('@').filter(|_| name.starts_with('/'))?;
     let (_uuid, name) = rest.split_once('@')?;
     decode_name(project.parse().ok()?, name)
 }
@@ -179,7 +185,6 @@ impl TryFrom<String> for VolumeId {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::reservation_id::ReservationId;
 
     #[test]
     fn id_and_record_name_contain_the_key() {
@@ -191,10 +196,10 @@ mod tests {
             let key = VolumeKey { project: project.parse().unwrap(), name, index: Some(u32::MAX) };
             let id = VolumeId::new(&key, uuid);
 
-            assert_eq!(id.as_str().parse::<ReservationId>().unwrap(), (&id).into());
+            assert_eq!(id.as_str().parse::<VolumeId>().unwrap(), id);
             assert_eq!(id.instance(), None);
             assert_eq!(id.key().as_ref(), Some(&key));
-            assert_eq!(key_of_record(&id.record_name(&key)), Some(key));
+            assert_eq!(key_of_record(&id.record_name(&key, Attachment::View)), Some(key));
         }
     }
 }

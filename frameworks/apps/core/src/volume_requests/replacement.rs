@@ -1,0 +1,130 @@
+//! The start of an instance with empty volumes.
+//!
+//! Replacing an instance with views gives its whole set empty volumes, and ends the active runs of
+//! the set's jobs.
+
+use mezzo_apps_model::{App, PathId};
+use mezzo_apps_volumes::{Grant, Replacing, Selector};
+use mezzo_toolkit::OwnedVolume;
+
+use super::stop_users;
+use crate::context::Context;
+use crate::sets::{Sets, VolumeSet};
+use crate::workloads::Workloads;
+use crate::{Catalog, Error, Instance, Irreplaceable};
+
+/// A request that can be carried out in the current round.
+pub(crate) struct Replacement {
+    grant: Grant<Replacing>,
+    /// The instance that has the volumes, unless they are views.
+    instance: Option<Instance>,
+    /// One sentence for each effect.
+    pub effects: Vec<String>,
+    /// One sentence for each volume that is given up.
+    pub losses: Vec<String>,
+}
+
+impl Replacement {
+    pub fn plan(
+        id: &PathId,
+        index: u32,
+        catalog: &Catalog,
+        sets: &Sets,
+        workloads: &Workloads,
+        cx: &Context,
+    ) -> Result<Replacement, Error> {
+        let refusal = |reason| Error::NotReplaceable { app: id.clone(), index, reason };
+        let Some((app, set)) = sets.of_instance(id, index) else {
+            let app = catalog.app(id).ok_or_else(|| Error::UnknownApp(id.clone()))?;
+            let grant =
+                cx.grants().for_replacement(&Selector::of_instance(app, index), &app.role)?;
+            let workload = workloads.get(id).ok_or_else(|| refusal(Irreplaceable::Missing))?;
+            return Ok(Replacement::of_instance(
+                grant,
+                workload.replaceable(index).map_err(refusal)?,
+            ));
+        };
+
+        let keys = set.map(|set| set.volumes.clone()).unwrap_or_default();
+        let selector = Selector::of_project(&app.volume_project(), keys);
+        let grant = cx.grants().for_replacement(&selector, &app.role)?;
+        let set = set.ok_or_else(|| refusal(Irreplaceable::Missing))?;
+        if set.home(&cx.volumes).is_none() && set.doubt(&cx.volumes).is_none() {
+            return Err(refusal(Irreplaceable::InProgress));
+        }
+
+        let mut replacement = Replacement::of_set(grant, set, cx);
+        let neighbours = catalog.apps(&selector.owner).filter(|own| own.id.parent() == id.parent());
+        replacement.effects.extend(neighbours.filter_map(|job| migration_warning(job, set)));
+        Ok(replacement)
+    }
+
+    fn of_instance(grant: Grant<Replacing>, instance: &Instance) -> Replacement {
+        let Instance { index, agent, disks, .. } = instance;
+        let app = &instance.id.app;
+        let host = agent.name();
+
+        let mut effects = vec![format!("{app} starts instance {index} with empty volumes")];
+        effects.push(format!(
+            "the old files and their reserved resources are kept until `mezzo app volumes rm {app} --force`"
+        ));
+        if instance.is_suspect() && !instance.is_idle() {
+            effects.push(format!(
+                "warning: if {host} is only cut off, the old instance runs until that machine returns"
+            ));
+        }
+
+        let losses = disks.iter().map(|OwnedVolume { name, size_mb, .. }| {
+            format!("{app} loses the data in its volume '{name}' on {host} ({size_mb} MiB)")
+        });
+        Replacement { grant, instance: Some(instance.clone()), effects, losses: losses.collect() }
+    }
+
+    fn of_set(grant: Grant<Replacing>, set: &VolumeSet, cx: &Context) -> Replacement {
+        let group = &grant.selector().owner;
+        let mut effects = Vec::new();
+        for (member, index) in set.instances().filter(|(member, _)| member.mezzo.job.is_none()) {
+            effects.push(format!("{} starts instance {index} with empty volumes", member.id));
+        }
+        effects.push(format!(
+            "the old volumes are kept until `mezzo app volumes rm {group} ID`; on a machine that \
+             is only cut off, the old instances run until it returns"
+        ));
+
+        let mut losses = Vec::new();
+        for old in grant.losers().iter().filter_map(|id| cx.volumes.get(id)) {
+            let key = old.key();
+            let host = old.agent().name();
+            let id = old.id().short();
+            losses
+                .push(format!("{group} loses the data in its volume '{key}' on {host} (ID {id})"));
+        }
+        Replacement { grant, instance: None, effects, losses }
+    }
+
+    pub fn carry_out(self, sets: &Sets, workloads: &mut Workloads, cx: &mut Context) {
+        let keys = self.grant.selector().keys.clone();
+        cx.volumes.replace(self.grant, None);
+
+        match self.instance {
+            Some(old) => _ = workloads.change(&old.id.app, |workload| workload.replace(&old, cx)),
+            None => stop_users(&keys, None, sets, workloads, cx),
+        }
+    }
+}
+
+/// Warns if `job` has prepared the old data of `set`. Such a job does not run by itself, because an
+/// import usually follows.
+fn migration_warning(job: &App, set: &VolumeSet) -> Option<String> {
+    let id = &job.id;
+    let mut touched = job.dependencies.iter().chain([id]);
+    let has_prepared = job.mezzo.runs_on_deploy()
+        && touched.any(|other| set.apps().any(|member| member.id == *other));
+
+    has_prepared.then(|| {
+        format!(
+            "warning: the empty volumes lack the work of {id}; import your data, or run \
+             `mezzo job run {id}`"
+        )
+    })
+}
