@@ -26,6 +26,7 @@ use crate::store::Store;
 use crate::timers::{Timer, Timers};
 use crate::volume_growth::VolumeGrowth;
 use crate::volume_writers::VolumeWriters;
+use crate::wakeups::Wakeups;
 use crate::{Config, Effect, Event, InstanceId, VolumeId};
 
 /// Size of one role's launches in a round, which stay in memory until the round ends. It suffices
@@ -77,6 +78,7 @@ pub(crate) struct Context {
     pub commits: Vec<Call>,
     /// Size of the launches of the current round, by role.
     pub launch_bytes: Budget<String>,
+    pub wakeups: Wakeups,
     timers: Timers<Timer>,
     effects: VecDeque<Effect>,
 }
@@ -122,6 +124,7 @@ impl Context {
             quotas: QuotaReading::default(),
             commits: Vec::new(),
             launch_bytes: launch_budget(),
+            wakeups: Wakeups::default(),
             timers: Timers::default(),
             effects: VecDeque::new(),
         }

@@ -80,6 +80,7 @@ mod volume_growth;
 mod volume_list;
 mod volume_requests;
 mod volume_writers;
+mod wakeups;
 mod workload;
 mod workloads;
 

@@ -140,7 +140,7 @@ impl Queue {
         {
             let has_grown = new.count > old.count || new.unplaced != old.unplaced;
             if !new.is_delayed && (has_grown || new.tasks < old.tasks) {
-                cx.engine.demands.revive(&new.app.role);
+                cx.wakeups.add_role(&new.app.role);
             }
             *old = new;
             return;

@@ -58,6 +58,7 @@ use crate::seeds::Seeds;
 use crate::sets::{self, Sets};
 use crate::store::{Store, Table};
 use crate::timers::Timer;
+use crate::wakeups::Wakeups;
 use crate::workload::{CommitAnswer, DeploymentProgress, Workload};
 use crate::workloads::Workloads;
 use crate::{
@@ -301,9 +302,7 @@ impl Scheduler {
         if self.cx.engine.search.start_if_due(self.cx.now) {
             self.search_started();
         }
-        for id in self.cx.engine.take_due_holds(self.cx.now) {
-            self.workloads.change(&id, |_| ());
-        }
+        self.cx.wakeups.apps.extend(self.cx.engine.take_due_holds(self.cx.now));
 
         loop {
             while let Some(timer) = self.cx.pop_due_timer() {
@@ -315,6 +314,7 @@ impl Scheduler {
                 self.remove_apps(pruned);
             }
 
+            self.wake();
             let Some(id) = self.workloads.pop_changed(&mut self.cx) else {
                 if self.review_inspections() || self.review_gangs() {
                     continue;
@@ -326,7 +326,7 @@ impl Scheduler {
                 if operations.review(&mut parts) {
                     continue;
                 }
-                if self.review_built_images() {
+                if self.review_built_images() || !self.cx.wakeups.is_empty() {
                     continue;
                 }
                 return;
@@ -357,7 +357,7 @@ impl Scheduler {
             let job = self.workloads.get(&id);
             let waiting = job.and_then(|job| WaitingRuns::of(cx.now, job, need.as_ref(), is_held));
             self.run_queue.set(cx.now, &id, waiting);
-            self.gang_reservation.note_job(cx.now, &id, job, &self.run_queue);
+            self.gang_reservation.note_job(&id, job, &self.run_queue, cx);
             let need = if self.run_queue.predecessor(&id).is_some() { None } else { need };
 
             cx.writers.set_awaited(&id, self.workloads.get(&id).and_then(Workload::awaited_writer));
@@ -377,6 +377,17 @@ impl Scheduler {
         }
     }
 
+    /// Acts on the wakeups of all parts.
+    fn wake(&mut self) {
+        let Wakeups { apps, roles, all_waiting } = std::mem::take(&mut self.cx.wakeups);
+        self.workloads.mark_changed(apps);
+
+        let waiting = all_waiting.then(|| self.queue.iter().map(|(need, _)| &need.app.role));
+        for role in roles.iter().chain(waiting.into_iter().flatten()) {
+            self.cx.engine.demands.revive(role);
+        }
+    }
+
     /// Follows the changes of volumes and their users. Returns whether anything had changed.
     fn review_volumes(&mut self) -> bool {
         let Scheduler { sets, workloads, cx, .. } = self;
@@ -385,28 +396,20 @@ impl Scheduler {
             apps.extend(sets.note_volumes(project).cloned());
         }
 
-        for role in &roles {
-            cx.engine.demands.revive(role);
-        }
-        for app in &apps {
-            workloads.change(app, |workload| cx.engine.demands.revive(&workload.app().role));
-        }
-        sets.review(cx) || !apps.is_empty()
+        let woken = apps.iter().filter_map(|app| workloads.get(app));
+        cx.wakeups.roles.extend(woken.map(|workload| workload.app().role.clone()).chain(roles));
+        cx.wakeups.apps.extend(apps);
+        sets.review(cx) || !cx.wakeups.apps.is_empty()
     }
 
     /// Follows the changes of the run queue. Returns whether a job must be examined again.
     fn review_gangs(&mut self) -> bool {
         let Some(id) = self.run_queue.pop_woken() else {
             self.gang_reservation.review(&self.run_queue, &mut self.cx);
-            if self.gang_reservation.take_release() {
-                for (need, _) in self.queue.iter() {
-                    self.cx.engine.demands.revive(&need.app.role);
-                }
-            }
             return false;
         };
         GangReservation::await_overdue(&id, &self.run_queue, &mut self.cx);
-        self.workloads.change(&id, |_| ());
+        self.cx.wakeups.add_app(&id);
         true
     }
 
@@ -476,9 +479,10 @@ impl Scheduler {
     fn set_image_agents(&mut self, agents: ImageAgents) {
         // An instance from before the upgrade of its agent has waited for the agent's architecture.
         if self.image_agents().is_none() {
-            for id in self.cx.images.view().apps_within(&PathId::root()) {
-                self.workloads.change(id, |_| ());
-            }
+            self.cx
+                .wakeups
+                .apps
+                .extend(self.cx.images.view().apps_within(&PathId::root()).cloned());
         }
 
         self.cx.images.set_agents(self.cx.now, agents, &mut self.cx.store);

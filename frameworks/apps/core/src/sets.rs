@@ -134,7 +134,7 @@ impl Sets {
         &mut self,
         role: &str,
         offers: &mut [Offer],
-        workloads: &mut Workloads,
+        workloads: &Workloads,
         cx: &mut Context,
     ) {
         for offer in &mut *offers {
@@ -147,7 +147,7 @@ impl Sets {
         }
     }
 
-    fn tend_agent(&mut self, offer: &mut Offer, workloads: &mut Workloads, cx: &mut Context) {
+    fn tend_agent(&mut self, offer: &mut Offer, workloads: &Workloads, cx: &mut Context) {
         let agent = offer.agent().clone();
         let mut rooms = BTreeSet::new();
         let volumes = cx.volumes.views_on(&agent.id).filter(|volume| volume.role() == offer.role());
@@ -176,9 +176,8 @@ impl Sets {
         for id in rooms {
             if !offer.is_full() && !self.projects.get(&id.project).is_some_and(ProjectSets::is_held)
             {
-                for app in offer.adjust_room(&id, cx) {
-                    workloads.change(&app, |_| ());
-                }
+                let woken = offer.adjust_room(&id, cx);
+                cx.wakeups.apps.extend(woken);
             }
             self.changed.insert(id.project);
         }

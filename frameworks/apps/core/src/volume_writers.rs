@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use mezzo_apps_model::{App, PathId, PluginVolume, VolumeAccess};
 
+use crate::wakeups::Wakeups;
 use crate::{Instance, InstanceId};
 
 /// The role, the driver and the name.
@@ -25,8 +26,6 @@ pub(crate) struct VolumeWriters {
     by_volume: BTreeMap<ExternalVolumeKey, BTreeSet<(VolumeAccess, InstanceId)>>,
     /// The apps that would launch an instance but for a writer.
     waiting: BTreeMap<PathId, InstanceId>,
-    /// The apps whose wait has ended.
-    woken: BTreeSet<PathId>,
 }
 
 impl VolumeWriters {
@@ -38,7 +37,7 @@ impl VolumeWriters {
     }
 
     /// Removes an instance, and wakes the apps that wait for it.
-    pub fn remove(&mut self, instance: &Instance) {
+    pub fn remove(&mut self, instance: &Instance, wakeups: &mut Wakeups) {
         for (key, access) in written_by(&instance.app) {
             let Some(writers) = self.by_volume.get_mut(&key) else { continue };
             writers.remove(&(access, instance.id.clone()));
@@ -46,7 +45,7 @@ impl VolumeWriters {
                 self.by_volume.remove(&key);
             }
             let woken = self.waiting.extract_if(.., |_, awaited| *awaited == instance.id);
-            self.woken.extend(woken.map(|(app, _)| app));
+            wakeups.apps.extend(woken.map(|(app, _)| app));
         }
     }
 
@@ -80,10 +79,6 @@ impl VolumeWriters {
             Some(writer) => self.waiting.insert(app.clone(), writer.instance.clone()),
             None => self.waiting.remove(app),
         };
-    }
-
-    pub fn pop_woken(&mut self) -> Option<PathId> {
-        self.woken.pop_first()
     }
 }
 

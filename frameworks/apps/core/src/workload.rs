@@ -746,11 +746,11 @@ impl Workload {
             AppTimer::Rebalance => self.handle_rebalance_timeout(cx),
             AppTimer::Pull => {
                 self.search.pulls.forget_failures();
-                cx.engine.demands.revive(&self.app().role);
+                cx.wakeups.add_role(&self.app().role);
             }
             AppTimer::LaunchCheck => {
                 self.search.checks.expire_refusals();
-                cx.engine.demands.revive(&self.app().role);
+                cx.wakeups.add_role(&self.app().role);
             }
             AppTimer::Gang => self.gang_wait.resume(),
             AppTimer::Baseline | AppTimer::Verdict => {

@@ -94,6 +94,10 @@ impl Workloads {
         self.by_app.get_mut(id).map(|workload| change(workload))
     }
 
+    pub fn mark_changed(&mut self, apps: BTreeSet<PathId>) {
+        self.changed.extend(apps);
+    }
+
     pub fn iter_mut(&mut self) -> impl Iterator<Item = &mut Workload> {
         self.changed.extend(self.by_app.keys().cloned());
         self.by_app.values_mut().map(Box::as_mut)
@@ -179,7 +183,7 @@ impl Workloads {
 
     /// Returns the next changed app. Drops its workload if that has ended.
     pub fn pop_changed(&mut self, cx: &mut Context) -> Option<PathId> {
-        let id = self.changed.pop_first().or_else(|| cx.writers.pop_woken())?;
+        let id = self.changed.pop_first()?;
         if self.get(&id).is_some_and(Workload::has_ended) {
             self.by_app.remove(&id);
             cx.store.delete(Table::Workloads, &id);

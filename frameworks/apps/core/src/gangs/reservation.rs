@@ -90,8 +90,6 @@ pub(crate) struct GangReservation {
     retries: Retries,
     waiters: Waiters,
     gives_way: bool,
-    /// True if resources that were hidden from other jobs may have become available.
-    has_released: bool,
     sites: Sites,
     /// True if the next listing is for a survey. The trials of the waiters need further listings.
     is_survey_due: bool,
@@ -168,9 +166,9 @@ impl GangReservation {
             self.sites.add(role, places.keys().cloned(), cx);
         }
 
-        cx.engine.demands.revive(role);
+        cx.wakeups.add_role(role);
         cx.agents.set_gang_places(places.keys().map(|agent| (agent.clone(), record.job.clone())));
-        self.has_released |= !holder.places.is_empty();
+        cx.wakeups.all_waiting |= !holder.places.is_empty();
         holder.set_places(places);
         holder.may_reserve = may_reserve;
         self.doubt_sites(cx);
@@ -180,12 +178,13 @@ impl GangReservation {
         let Some(holder) = self.holder.take() else { return };
         self.waiters = Waiters::default();
         self.gives_way = false;
-        self.has_released = true;
 
         cx.store.delete(Table::GangHolder, RECORD);
         cx.set_timer(Timer::GangReservation, None);
         cx.agents.set_gang_places([]);
-        cx.engine.demands.revive(&holder.app.role);
+        // The waiting jobs have declined the resources that were kept from them.
+        cx.wakeups.all_waiting = true;
+        cx.wakeups.add_role(&holder.app.role);
         self.doubt_sites(cx);
 
         let pause = self.pause(cx);
@@ -216,15 +215,16 @@ impl GangReservation {
     }
 
     /// Keeps the room of a gang whose attempt ends. Call this after the queue has the change.
-    pub fn note_job(&mut self, now: Now, id: &PathId, job: Option<&Workload>, queue: &RunQueue) {
+    pub fn note_job(
+        &mut self,
+        id: &PathId,
+        job: Option<&Workload>,
+        queue: &RunQueue,
+        cx: &mut Context,
+    ) {
         let had_room = self.retries.has_room(id);
-        self.retries.update(now, id, job, queue);
-        self.has_released |= had_room && !self.retries.has_room(id);
-    }
-
-    /// Returns true once after kept resources were given up. The waiting jobs have declined them.
-    pub fn take_release(&mut self) -> bool {
-        std::mem::take(&mut self.has_released)
+        self.retries.update(cx.now, id, job, queue);
+        cx.wakeups.all_waiting |= had_room && !self.retries.has_room(id);
     }
 
     pub fn note_removed_agent(&mut self, agent: &AgentId, cx: &mut Context) {
@@ -408,7 +408,7 @@ impl GangReservation {
             || quotas.is_some_and(|quotas| holder.competes_with_guarantees(&quotas));
         if gives_way != self.gives_way {
             self.gives_way = gives_way;
-            cx.engine.demands.revive(&holder.app.role);
+            cx.wakeups.add_role(&holder.app.role);
         }
     }
 

@@ -286,7 +286,7 @@ impl RunningOperation {
         self.phase = phase;
         self.wait = None;
         self.steps = self.work.sites(phase).into_iter().map(StepRun::new).collect();
-        cx.engine.demands.revive(&self.set.role);
+        cx.wakeups.add_role(&self.set.role);
 
         if phase.has_ended() {
             self.ended_at = Some(cx.time());
@@ -425,7 +425,7 @@ impl RunningOperation {
         let (standing, verdict) = step.update(status);
         match verdict {
             StepVerdict::Open => {}
-            StepVerdict::Repeat => parts.cx.engine.demands.revive(&self.set.role),
+            StepVerdict::Repeat => parts.cx.wakeups.add_role(&self.set.role),
             StepVerdict::Failed(error) => self.fail(&error.into(), parts),
             StepVerdict::Succeeded(result) => {
                 let completed = self.complete_steps(result, storages, parts);

@@ -74,7 +74,7 @@ impl Scheduler {
         let Some(workload) = self.workloads.get_mut(id) else { return };
         workload.record_requests(self.cx.now, load);
         if workload.autoscale(&mut self.cx) {
-            self.workloads.change(id, |_| ());
+            self.cx.wakeups.add_app(id);
         }
     }
 
@@ -83,7 +83,7 @@ impl Scheduler {
             let Some(workload) = self.workloads.get_mut(id) else { continue };
             workload.record_usage(self.cx.now, usage);
             if workload.autoscale(&mut self.cx) {
-                self.workloads.change(id, |_| ());
+                self.cx.wakeups.add_app(id);
             }
         }
     }

@@ -124,11 +124,9 @@ impl Scheduler {
 
             let Some(workload) = self.workloads.get_mut(id) else { continue };
             if workload.check_quotas(need, &offers.rejections, &relieved, &mut self.cx) {
-                self.workloads.change(id, |_| ());
+                self.cx.wakeups.add_app(id);
             }
         }
-        for id in self.cx.quotas.set(self.cx.now, quotas) {
-            self.workloads.change(&id, |_| ());
-        }
+        self.cx.wakeups.apps.extend(self.cx.quotas.set(self.cx.now, quotas));
     }
 }

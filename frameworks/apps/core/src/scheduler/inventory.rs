@@ -62,9 +62,7 @@ impl Scheduler {
             && cx.engine.search.recovery(cx.now) != Recovery::JustBegun
         {
             cx.last_restore.note_all_agents(&mut cx.store);
-            for (need, _) in self.queue.iter() {
-                cx.engine.demands.revive(&need.app.role);
-            }
+            cx.wakeups.all_waiting = true;
             self.review_demands();
             self.sets.retry();
         }
@@ -136,7 +134,7 @@ impl Scheduler {
     fn set_strays(&mut self, strays: Strays) {
         if self.cx.volumes.set_strays(strays) {
             for (need, _) in self.queue.iter().filter(|(need, _)| need.app.has_mounts()) {
-                self.cx.engine.demands.revive(&need.app.role);
+                self.cx.wakeups.add_role(&need.app.role);
             }
         }
     }

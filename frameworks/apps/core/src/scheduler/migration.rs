@@ -22,7 +22,7 @@ impl Scheduler {
             if matches!(subject.kind, SubjectKind::App | SubjectKind::Job)
                 && let Ok(id) = subject.name.parse()
             {
-                self.workloads.change(&id, |_| ());
+                self.cx.wakeups.add_app(&id);
             }
         }
     }

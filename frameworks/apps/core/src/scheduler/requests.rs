@@ -579,7 +579,7 @@ impl Scheduler {
         let plan = self.start_or_join_deployment(plan);
         // The release waits for the unchanged apps that it has taken over, and for no pruned app.
         for id in plan.named() {
-            self.workloads.change(id, |_| ());
+            self.cx.wakeups.add_app(id);
             if plan.numbered_release().is_some() && self.has_failed_before(id) {
                 let reason = format!("{id}: its release has failed before, and is unchanged");
                 self.projects.fail(id, &reason, None, false, &mut self.cx.store);

@@ -158,9 +158,7 @@ impl Scheduler {
             return self.react(inspection.failed, &InspectionFindings::default());
         }
 
-        for member in &inspection.members {
-            self.workloads.change(member, |_| ());
-        }
+        self.cx.wakeups.apps.extend(inspection.members.iter().cloned());
         self.inspections.push(inspection);
     }
 
@@ -268,9 +266,7 @@ impl Scheduler {
     fn end_inspection(&mut self, position: usize) -> Inspection {
         let inspection = self.inspections.remove(position);
         self.cx.set_timer(Timer::Inspection(inspection.failed.app.clone()), None);
-        for member in &inspection.members {
-            self.workloads.change(member, |_| ());
-        }
+        self.cx.wakeups.apps.extend(inspection.members.iter().cloned());
         inspection
     }
 

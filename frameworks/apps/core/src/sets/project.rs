@@ -332,7 +332,7 @@ impl ProjectSets {
             if self.awaited_roles.insert(role.clone()) {
                 engine.demands.add_waiter(&role);
             } else if needs_revive {
-                engine.demands.revive(&role);
+                cx.wakeups.roles.insert(role);
             }
         }
     }

@@ -178,7 +178,7 @@ impl Instances {
             cx.missing_agents.agent_lost(&new.agent.id);
         }
         if new.is_idle() && !old.is_idle() {
-            cx.writers.remove(old);
+            cx.writers.remove(old, &mut cx.wakeups);
             cx.peerings.remove(old);
         }
         if old.condition() != new.condition() {
@@ -394,7 +394,7 @@ impl Instances {
         cx.changed_instances.insert(id.clone());
         if let Some(instance) = self.slots.remove(id) {
             cx.agents.remove(&instance);
-            cx.writers.remove(&instance);
+            cx.writers.remove(&instance, &mut cx.wakeups);
             cx.peerings.remove(&instance);
             cx.set_timer(Timer::Instance(id.clone()), None);
             cx.set_timer(Timer::SpareDelay(id.clone()), None);

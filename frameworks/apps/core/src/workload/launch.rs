@@ -273,7 +273,7 @@ impl Workload {
 
         // With GROUP_BY, a launch in one group can make room in a group whose offer was declined.
         if (1..need.count).contains(&launched) && is_constrained {
-            cx.engine.demands.revive(&app.role);
+            cx.wakeups.add_role(&app.role);
         }
         if launched > 0 {
             self.quota.shortage = None;

@@ -78,7 +78,7 @@ impl LaunchChecks {
 
         // The next offers show this agent again, or another agent to try.
         if question.refusal.is_none() || refusal.is_none() {
-            cx.engine.demands.revive(&app.role);
+            cx.wakeups.add_role(&app.role);
         }
         if refusal.is_some() {
             cx.ensure_timer(Timer::App(app.id.clone(), AppTimer::LaunchCheck), RETRY_DELAY);

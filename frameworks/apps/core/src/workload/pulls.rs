@@ -81,7 +81,7 @@ impl Pulls {
         *state = result.map_err(PendingPull::Failed);
 
         // The next offers show this agent again, or another agent to try.
-        cx.engine.demands.revive(&app.role);
+        cx.wakeups.add_role(&app.role);
         if state.is_err() {
             cx.ensure_timer(Timer::App(app.id.clone(), AppTimer::Pull), RETRY_DELAY);
         }

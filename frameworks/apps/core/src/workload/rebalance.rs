@@ -289,7 +289,7 @@ impl Workload {
             rebalance.problem = Some(problem.to_owned());
         }
         if rebalance.current.take().is_some() {
-            cx.engine.demands.revive(&self.app().role);
+            cx.wakeups.add_role(&self.app().role);
         }
 
         self.set_timer(AppTimer::Rebalance, None, cx);

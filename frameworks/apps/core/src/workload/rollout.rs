@@ -229,7 +229,7 @@ fn reclaim_kept_volumes(instances: &mut Instances, count: u32, cx: &mut Context)
             instance.index = index;
         }
         instances.launch(instance, cx);
-        cx.engine.demands.revive(&app.role);
+        cx.wakeups.add_role(&app.role);
     }
 }
 

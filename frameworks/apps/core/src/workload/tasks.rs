@@ -354,7 +354,7 @@ impl Workload {
 
         // The old data may have caused the failures, and has ruled out the offers of other agents.
         self.reset_failures(cx);
-        cx.engine.demands.revive(&self.app().role);
+        cx.wakeups.add_role(&self.app().role);
     }
 
     /// Gives an index the persistent volumes of `new`, which have no instance. The instance `old`
@@ -394,7 +394,7 @@ impl Workload {
 
         // The former data may have caused the failures, and the conflict has ruled out all offers.
         self.reset_failures(cx);
-        cx.engine.demands.revive(&self.app().role);
+        cx.wakeups.add_role(&self.app().role);
     }
 
     /// Stops the tasks that mount `keys`, because a user has given these names to other volumes,
