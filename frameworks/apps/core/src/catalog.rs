@@ -30,7 +30,7 @@ use routes::Routes;
 pub(crate) use routes::{NewApps, RouteVerdict, covers};
 use usage::PortUsage;
 
-use crate::context::Context;
+use crate::round::Round;
 use crate::store::{Snapshot, Store, Table};
 use crate::{Config, Error, Plan, RestoreError};
 
@@ -224,11 +224,11 @@ impl Catalog {
     pub(crate) fn commit(
         &mut self,
         plan: &Plan,
-        cx: &mut Context,
+        round: &mut Round,
         in_use: impl Fn(&PathId) -> BTreeSet<Timestamp>,
     ) {
         let addresses = self.addresses_before(plan);
-        self.commit_routes(plan, cx);
+        self.commit_routes(plan, round);
 
         let mut changed_groups = BTreeSet::new();
         for (id, transition) in &plan.groups {
@@ -239,54 +239,54 @@ impl Catalog {
                 group.settings = settings.clone();
             } else {
                 self.groups.remove(id);
-                cx.store.delete(Table::Groups, id);
+                round.store.delete(Table::Groups, id);
             }
         }
 
         for (id, transition) in &plan.apps {
             changed_groups.extend(id.ancestors());
-            cx.changed_endpoints.insert(id.clone());
+            round.changed_endpoints.insert(id.clone());
             // A stored app of another group may wait for a VIP that this app gives up.
             for vip in transition.old.iter().flat_map(|old| old.vips()) {
-                cx.changed_endpoints.extend(self.claims.apps_with_vip(&vip.host).cloned());
+                round.changed_endpoints.extend(self.claims.apps_with_vip(&vip.host).cloned());
             }
 
             let record = (id, plan.version, transition.new.as_deref());
-            cx.store.put(Table::Versions, version_name(id, plan.version), &record);
+            round.store.put(Table::Versions, version_name(id, plan.version), &record);
             let history = self.set_app(id, plan.version, transition.new.clone());
-            for (version, successor) in history.prune(cx.config.versions_max, &in_use(id)) {
-                cx.store.delete(Table::Versions, version_name(id, version));
-                self.drop_group_versions(id, successor, &mut cx.store);
+            for (version, successor) in history.prune(round.config.versions_max, &in_use(id)) {
+                round.store.delete(Table::Versions, version_name(id, version));
+                self.drop_group_versions(id, successor, &mut round.store);
             }
         }
-        self.begin_handover(plan, &addresses, cx);
-        self.update_ledger(cx);
-        self.retry_labels(plan, cx);
+        self.begin_handover(plan, &addresses, round);
+        self.update_ledger(round);
+        self.retry_labels(plan, round);
 
         // A change gives a new version to every group that encloses it.
         for id in changed_groups {
             let Some(group) = self.groups.get_mut(&id) else { continue };
             group.versions.push(plan.version);
-            let excess = group.versions.len().saturating_sub(cx.config.versions_max.max(1));
+            let excess = group.versions.len().saturating_sub(round.config.versions_max.max(1));
             group.versions.drain(..excess);
-            cx.store.put(Table::Groups, id, group);
+            round.store.put(Table::Groups, id, group);
         }
     }
 
     /// Drops the histories of the apps that were removed first, or of all removed apps if storage
     /// is short.
-    pub(crate) fn purge_removed(&mut self, cx: &mut Context, is_in_use: impl Fn(&PathId) -> bool) {
+    pub(crate) fn purge_removed(&mut self, round: &mut Round, is_in_use: impl Fn(&PathId) -> bool) {
         // The threshold is well below a share, so that a tenant at its share gains room by removing
         // apps.
-        let is_short = cx.store.bytes() > cx.config.stored_bytes_max / 4;
+        let is_short = round.store.bytes() > round.config.stored_bytes_max / 4;
         let excess = self.removed.len().saturating_sub(if is_short { 0 } else { REMOVED_APPS_MAX });
 
         let oldest = self.removed.iter().take(excess).filter(|(_, id)| !is_in_use(id));
         for (removed_at, id) in Vec::from_iter(oldest.cloned()) {
             for version in self.histories.remove(&id).iter().flat_map(VersionHistory::times) {
-                cx.store.delete(Table::Versions, version_name(&id, version));
+                round.store.delete(Table::Versions, version_name(&id, version));
             }
-            self.drop_group_versions(&id, removed_at, &mut cx.store);
+            self.drop_group_versions(&id, removed_at, &mut round.store);
             self.removed.remove(&(removed_at, id));
         }
     }

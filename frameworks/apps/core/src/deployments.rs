@@ -10,9 +10,9 @@ use mezzo_apps_model::{PathId, Timestamp};
 use mezzo_limits::Budget;
 
 use crate::catalog::VersionCache;
-use crate::context::Context;
 use crate::plan::PlanRecord;
-use crate::store::{Snapshot, Table};
+use crate::round::Round;
+use crate::store::{Snapshot, Store, Table};
 use crate::{ActionKind, DeploymentId, Event, Plan, tenant};
 
 /// Number of ended deployments whose results the leader remembers, for clients that wait for them.
@@ -55,7 +55,7 @@ impl RunningDeployment {
     }
 
     /// Moves past the finished steps. The last step ends when no app is pending.
-    fn advance(&mut self, cx: &mut Context) {
+    fn advance(&mut self, round: &mut Round) {
         while let Some(actions) = self.plan.steps.get(self.step) {
             let finished = actions[self.finished_actions..].iter().take_while(|action| {
                 action.kind == ActionKind::Start || !self.pending.contains(&action.app)
@@ -66,11 +66,11 @@ impl RunningDeployment {
                 return;
             }
 
-            cx.emit(Event::StepSucceeded(self.plan.clone(), self.step));
+            round.emit(Event::StepSucceeded(self.plan.clone(), self.step));
             self.step += 1;
             self.finished_actions = 0;
             if !is_last {
-                cx.emit(Event::StepStarted(self.plan.clone(), self.step));
+                round.emit(Event::StepStarted(self.plan.clone(), self.step));
             }
         }
     }
@@ -89,14 +89,14 @@ impl Deployments {
     pub fn restore(
         snapshot: &mut Snapshot,
         versions: &mut VersionCache,
-        cx: &mut Context,
+        round: &mut Round,
     ) -> Deployments {
-        let max = cx.config.deployments_max;
+        let max = round.config.deployments_max;
         let mut deployments =
             Deployments { counts: Budget::shared(max, max), ..Deployments::default() };
 
         for record in snapshot.read::<PlanRecord>(Table::Plans) {
-            deployments.insert(Arc::new(record.restore(versions)), cx);
+            deployments.insert(Arc::new(record.restore(versions)), round);
         }
         deployments
     }
@@ -134,12 +134,12 @@ impl Deployments {
     }
 
     /// Starts a plan whose apps are not locked.
-    pub fn start(&mut self, plan: &Arc<Plan>, cx: &mut Context) {
-        cx.store.put(Table::Plans, plan.id, &PlanRecord::of(plan));
+    pub fn start(&mut self, plan: &Arc<Plan>, round: &mut Round) {
+        round.store.put(Table::Plans, plan.id, &PlanRecord::of(plan));
         if !plan.steps.is_empty() {
-            cx.emit(Event::StepStarted(plan.clone(), 0));
+            round.emit(Event::StepStarted(plan.clone(), 0));
         }
-        self.insert(plan.clone(), cx);
+        self.insert(plan.clone(), round);
     }
 
     /// Lets the deployment of an app wait for that app again, because its settings have changed.
@@ -150,9 +150,9 @@ impl Deployments {
     }
 
     /// Records that an app has reached its definition. Returns the plan that has thereby succeeded.
-    pub fn complete(&mut self, app: &PathId, cx: &mut Context) -> Option<Arc<Plan>> {
+    pub fn complete(&mut self, app: &PathId, round: &mut Round) -> Option<Arc<Plan>> {
         let id = *self.locks.get(app)?;
-        if self.running.get_mut(&id)?.pending.remove(app) { self.review(id, cx) } else { None }
+        if self.running.get_mut(&id)?.pending.remove(app) { self.review(id, round) } else { None }
     }
 
     /// Ends a deployment as failed, and returns it.
@@ -161,48 +161,48 @@ impl Deployments {
         id: DeploymentId,
         reason: &str,
         rollback: Option<DeploymentId>,
-        cx: &mut Context,
+        round: &mut Round,
     ) -> Option<RunningDeployment> {
-        let (failed, status) = self.end(id, DeploymentState::Failed, cx)?;
+        let (failed, status) = self.end(id, DeploymentState::Failed, &mut round.store)?;
         status.reason = Some(reason.to_owned());
         status.rollback_id = rollback.map(|id| id.to_string());
-        cx.emit(Event::StepFailed(failed.plan.clone(), failed.step));
-        cx.emit(Event::DeploymentFailed(failed.plan.clone(), reason.to_owned()));
+        round.emit(Event::StepFailed(failed.plan.clone(), failed.step));
+        round.emit(Event::DeploymentFailed(failed.plan.clone(), reason.to_owned()));
         Some(failed)
     }
 
-    fn insert(&mut self, plan: Arc<Plan>, cx: &mut Context) {
+    fn insert(&mut self, plan: Arc<Plan>, round: &mut Round) {
         let tenant = tenant::of_plan(&plan);
         self.counts.take(&tenant, 1);
-        cx.store.assign(Table::Plans, plan.id, tenant);
+        round.store.assign(Table::Plans, plan.id, tenant);
         self.locks.extend(plan.apps.keys().map(|app| (app.clone(), plan.id)));
 
         let id = plan.id;
         let pending = plan.apps.keys().cloned().collect();
         self.running.insert(id, RunningDeployment { plan, step: 0, finished_actions: 0, pending });
-        self.review(id, cx);
+        self.review(id, round);
     }
 
-    fn review(&mut self, id: DeploymentId, cx: &mut Context) -> Option<Arc<Plan>> {
+    fn review(&mut self, id: DeploymentId, round: &mut Round) -> Option<Arc<Plan>> {
         let deployment = self.running.get_mut(&id)?;
-        deployment.advance(cx);
+        deployment.advance(round);
         if !deployment.pending.is_empty() {
             return None;
         }
 
-        cx.emit(Event::DeploymentSucceeded(deployment.plan.clone()));
-        self.end(id, DeploymentState::Succeeded, cx).map(|(ended, _)| ended.plan)
+        round.emit(Event::DeploymentSucceeded(deployment.plan.clone()));
+        self.end(id, DeploymentState::Succeeded, &mut round.store).map(|(ended, _)| ended.plan)
     }
 
     fn end(
         &mut self,
         id: DeploymentId,
         state: DeploymentState,
-        cx: &mut Context,
+        store: &mut Store,
     ) -> Option<(RunningDeployment, &mut api::Deployment)> {
         let deployment = self.running.remove(&id)?;
         self.counts.release(&tenant::of_plan(&deployment.plan), 1);
-        cx.store.delete(Table::Plans, id);
+        store.delete(Table::Plans, id);
 
         let apps = Vec::from_iter(deployment.plan.apps.keys().cloned());
         for app in &apps {

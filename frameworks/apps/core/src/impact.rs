@@ -7,7 +7,9 @@ use mezzo_apps_model::{App, PathId, referenced_service, role_flag};
 use mezzo_harms::{Action, Harm, HarmKind, Impact, StoppedInstance, name_list};
 use mezzo_types::{AgentId, Now, SecretName};
 
-use crate::context::Context;
+use crate::built_images::ImageView;
+use crate::cluster::Cluster;
+use crate::round::Round;
 use crate::trial::without_room_elsewhere;
 use crate::workloads::Workloads;
 use crate::{Goal, Instance, Listing, Scheduler};
@@ -17,7 +19,9 @@ const HIDDEN_APPS: &str = "apps that you may not view";
 pub(crate) struct Forecast<'a> {
     pub scheduler: &'a Scheduler,
     pub workloads: &'a Workloads,
-    pub cx: &'a Context,
+    pub round: &'a Round,
+    pub cluster: &'a Cluster,
+    pub images: ImageView<'a>,
     pub now: Now,
     /// The master's agents, for the actions on an agent.
     pub listing: Option<&'a Listing>,
@@ -102,10 +106,10 @@ impl Forecast<'_> {
         // All leaving agents compete for the same room, in the same order for each question.
         let mut leaving = BTreeSet::from_iter(together_with.iter().map(|id| id.as_str().into()));
         leaving.insert(agent.clone());
-        for id in leaving.iter().flat_map(|agent| self.cx.agents.instances(agent)) {
+        for id in leaving.iter().flat_map(|agent| self.cluster.agents.instances(agent)) {
             let Some(workload) = self.workloads.get(&id.app) else { continue };
             let Some(instance) = workload.instance(&id) else { continue };
-            match workload.pin(instance, self.cx) {
+            match workload.pin(instance, &self.round.config, &self.cluster.engine) {
                 Some(reason) => pinned.push((instance, reason)),
                 // The replacement of an instance that is already leaving may have taken its room.
                 None if instance.is_idle() || instance.evacuating => {}
@@ -116,7 +120,14 @@ impl Forecast<'_> {
 
         if let Some(listing) = self.listing {
             let leaves = |id: &AgentId| leaving.contains(id);
-            let stuck = without_room_elsewhere(&leaves, movable, self.workloads, listing, self.cx);
+            let stuck = without_room_elsewhere(
+                &leaves,
+                movable,
+                self.workloads,
+                listing,
+                self.cluster,
+                self.images,
+            );
             let reason = "no other agent has room for it";
             pinned.extend(stuck.into_iter().map(|instance| (instance, reason.to_owned())));
         }
@@ -189,7 +200,7 @@ impl Forecast<'_> {
     }
 
     fn remove_framework(&self, id: &str) -> Option<Harm> {
-        self.cx.engine.framework_id().filter(|own| own.as_str() == id)?;
+        self.cluster.engine.framework_id().filter(|own| own.as_str() == id)?;
         let running = self
             .workloads
             .iter()
@@ -197,7 +208,7 @@ impl Forecast<'_> {
 
         let names = BTreeSet::from_iter(running.map(|workload| self.name_of(workload.id())));
         let message = format!("all tasks of the app scheduler are killed: {}", name_list(names)?);
-        Some(Harm::new(HarmKind::Downtime, &self.cx.config.framework_name, message))
+        Some(Harm::new(HarmKind::Downtime, &self.round.config.framework_name, message))
     }
 
     fn remove_service(&self, service: &str, role: &str) -> Option<Harm> {

@@ -30,13 +30,16 @@ use std::time::Duration;
 
 use mezzo_apps_model::project::ReleaseId;
 use mezzo_apps_model::{App, PathId, Timestamp};
+use mezzo_apps_volumes::Volumes;
 use mezzo_proto::v1::agent::VolumeChanges;
-use mezzo_types::AgentId;
+use mezzo_types::{AgentId, Now};
 
 pub(crate) use self::findings::InspectionFindings;
 use self::findings::InspectionObstacle;
 pub(crate) use self::writer::InspectedWriter;
-use crate::context::Context;
+use crate::built_images::ImageView;
+use crate::cluster::{Cluster, InstanceEngine};
+use crate::round::Round;
 use crate::timers::Timer;
 use crate::workloads::Workloads;
 use crate::{Effect, Examination, LaunchCheck, Pull};
@@ -116,7 +119,7 @@ impl Inspection {
         candidates: BTreeMap<PathId, Option<InspectedWriter>>,
         subjects: &BTreeSet<PathId>,
         workloads: &Workloads,
-        cx: &mut Context,
+        round: &mut Round,
     ) -> Inspection {
         let members = candidates.keys().cloned().collect();
         let mut writers =
@@ -144,7 +147,11 @@ impl Inspection {
             stage: InspectionStage::FirstRound,
             deadline_ns: 0,
         };
-        inspection.begin_round(Vec::from_iter(inspection.writers.keys().cloned()), workloads, cx);
+        inspection.begin_round(
+            Vec::from_iter(inspection.writers.keys().cloned()),
+            workloads,
+            round,
+        );
         inspection
     }
 
@@ -154,9 +161,9 @@ impl Inspection {
     }
 
     /// Returns whether the writers still have the inspected releases, and may be stopped.
-    pub fn is_current(&self, workloads: &Workloads, cx: &Context) -> bool {
+    pub fn is_current(&self, workloads: &Workloads, engine: &InstanceEngine) -> bool {
         self.writers.iter().all(|(id, writer)| {
-            !cx.engine.holds.contains(id) && workloads.get(id).is_some_and(|app| writer.is_in(app))
+            !engine.holds.contains(id) && workloads.get(id).is_some_and(|app| writer.is_in(app))
         })
     }
 
@@ -172,19 +179,24 @@ impl Inspection {
     }
 
     /// Asks the questions that are due.
-    pub fn advance(&mut self, workloads: &Workloads, cx: &mut Context) -> InspectionStep {
-        let is_late = cx.now.mono_ns >= self.deadline_ns;
+    pub fn advance(
+        &mut self,
+        workloads: &Workloads,
+        round: &mut Round,
+        images: ImageView,
+    ) -> InspectionStep {
+        let is_late = round.now.mono_ns >= self.deadline_ns;
         if self.stage == InspectionStage::Stopping {
             let has_tasks = |id: &&PathId| !self.writers[*id].live_instances(workloads).is_empty();
             let stopping = Vec::from_iter(self.running.iter().filter(has_tasks).cloned());
             if !stopping.is_empty() && !is_late {
-                return self.wait(cx);
+                return self.wait(round);
             }
 
             self.obstacles.extend(stopping.into_iter().map(|id| (id, InspectionObstacle::NoStop)));
             self.stage = InspectionStage::SecondRound;
             let stopped = std::mem::take(&mut self.running);
-            self.begin_round(stopped, workloads, cx);
+            self.begin_round(stopped, workloads, round);
         } else if is_late {
             for (id, _) in std::mem::take(&mut self.questions).into_keys() {
                 self.obstacles.entry(id).or_insert(InspectionObstacle::Silence);
@@ -196,29 +208,35 @@ impl Inspection {
         if self.questions.is_empty() && self.stage != InspectionStage::FirstRound {
             return InspectionStep::Conclude;
         }
-        if self.questions.is_empty() && (self.collect_consents(workloads, cx) || is_late) {
+        if self.questions.is_empty() && (self.collect_consents(workloads, round, images) || is_late)
+        {
             return InspectionStep::Choose;
         }
 
         for ((id, _), question) in &mut self.questions {
-            if question.due_ns.take_if(|due_ns| *due_ns <= cx.now.mono_ns).is_some() {
+            if question.due_ns.take_if(|due_ns| *due_ns <= round.now.mono_ns).is_some() {
                 question.was_early = self.writers[id].is_launching(workloads);
-                cx.ask(Effect::Examine(question.examination.clone()));
+                round.ask(Effect::Examine(question.examination.clone()));
             }
         }
-        self.wait(cx)
+        self.wait(round)
     }
 
     /// Asks the agents of the running writers. Returns true once all of them have answered.
-    fn collect_consents(&mut self, workloads: &Workloads, cx: &mut Context) -> bool {
+    fn collect_consents(
+        &mut self,
+        workloads: &Workloads,
+        round: &mut Round,
+        images: ImageView,
+    ) -> bool {
         for id in &self.running {
             for (instance, earlier) in self.writers[id].replacements(workloads) {
                 let agent = &instance.agent.id;
                 self.consents.entry((id.clone(), agent.clone())).or_insert_with(|| {
                     if Pull::is_needed(earlier, agent, instance) {
-                        Pull::start(earlier, agent, cx);
+                        Pull::start(earlier, agent, round, images);
                     } else {
-                        check_launch(earlier, agent, cx);
+                        check_launch(earlier, agent, round);
                     }
                     None
                 });
@@ -227,9 +245,9 @@ impl Inspection {
         self.consents.values().all(Option::is_some)
     }
 
-    pub fn pulled(&mut self, Pull { app, agent, .. }: &Pull, has_images: bool, cx: &mut Context) {
+    pub fn pulled(&mut self, Pull { app, agent, .. }: &Pull, has_images: bool, round: &mut Round) {
         match self.consent(app, agent) {
-            Some(None) if has_images => check_launch(app, agent, cx),
+            Some(None) if has_images => check_launch(app, agent, round),
             Some(consent @ None) => *consent = Some(false),
             _ => {}
         }
@@ -248,7 +266,7 @@ impl Inspection {
     }
 
     /// Takes the answer of an agent; `None` if the call has failed.
-    pub fn answer(&mut self, asked: &Examination, answer: Option<&VolumeChanges>, cx: &Context) {
+    pub fn answer(&mut self, asked: &Examination, answer: Option<&VolumeChanges>, now: Now) {
         let key = (asked.app.clone(), asked.agent.clone());
         let Some(question) = self.questions.get_mut(&key) else { return };
         if question.examination != *asked {
@@ -262,7 +280,7 @@ impl Inspection {
             None => !changes.is_running || self.stage == InspectionStage::FirstRound,
         };
         let Some(changes) = answer.filter(is_final) else {
-            question.due_ns = Some(cx.now.plus(RETRY_DELAY));
+            question.due_ns = Some(now.plus(RETRY_DELAY));
             return;
         };
 
@@ -281,7 +299,7 @@ impl Inspection {
         &mut self,
         returning: &BTreeSet<PathId>,
         workloads: &Workloads,
-        cx: &Context,
+        engine: &InstanceEngine,
     ) -> bool {
         let findings = self.findings();
         self.running.retain(|id| findings.is_unchanged(id));
@@ -297,7 +315,7 @@ impl Inspection {
             let mut consents = self.consents.iter().filter(|((app, _), _)| app == id);
             returning.contains(id)
                 && consents.all(|(_, consent)| *consent == Some(true))
-                && writer.may_stop(workloads, cx)
+                && writer.may_stop(workloads, engine)
                 && (is_site_down || !writer.is_highly_available(workloads))
         };
         let spared = Vec::from_iter(self.running.iter().filter(|id| !may_stop(id)).cloned());
@@ -306,27 +324,33 @@ impl Inspection {
     }
 
     /// Stops the new tasks of the remaining writers.
-    pub fn stop_writers(&mut self, workloads: &mut Workloads, cx: &mut Context) {
+    pub fn stop_writers(
+        &mut self,
+        workloads: &mut Workloads,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &mut Volumes,
+    ) {
         let mut stop_time = Duration::ZERO;
         for id in &self.running {
             let writer = &self.writers[id];
             let live = writer.live_instances(workloads).into_iter();
             let ids = Vec::from_iter(live.map(|instance| instance.id.clone()));
-            workloads.change(id, |workload| workload.suspend(&ids, cx));
+            workloads.change(id, |workload| workload.suspend(&ids, round, cluster, volumes));
             stop_time = stop_time.max(writer.stop_time());
         }
 
         self.stage = InspectionStage::Stopping;
-        self.deadline_ns = cx.now.plus(stop_time.saturating_add(PATIENCE));
+        self.deadline_ns = round.now.plus(stop_time.saturating_add(PATIENCE));
     }
 
     fn begin_round(
         &mut self,
         apps: impl IntoIterator<Item = PathId>,
         workloads: &Workloads,
-        cx: &mut Context,
+        round: &mut Round,
     ) {
-        self.deadline_ns = cx.now.plus(PATIENCE);
+        self.deadline_ns = round.now.plus(PATIENCE);
         for app in apps {
             let tasks = match self.writers[&app].tasks(workloads) {
                 Ok(tasks) => tasks,
@@ -338,25 +362,26 @@ impl Inspection {
 
             for (agent, tasks) in tasks {
                 let key = (app.clone(), agent.clone());
-                let round = cx.ids.next_uuid();
-                let examination = Examination { app: app.clone(), agent, tasks, round };
+                let examination_id = round.ids.next_uuid();
+                let examination =
+                    Examination { app: app.clone(), agent, tasks, round: examination_id };
                 let question = OpenQuestion { examination, due_ns: Some(0), was_early: false };
                 self.questions.insert(key, question);
             }
         }
     }
 
-    fn wait(&self, cx: &mut Context) -> InspectionStep {
+    fn wait(&self, round: &mut Round) -> InspectionStep {
         let retries = self.questions.values().filter_map(|question| question.due_ns);
         let next_ns = retries.fold(self.deadline_ns, u64::min);
-        let delay = Duration::from_nanos(next_ns.saturating_sub(cx.now.mono_ns));
-        cx.set_timer(Timer::Inspection(self.failed.app.clone()), Some(delay));
+        let delay = Duration::from_nanos(next_ns.saturating_sub(round.now.mono_ns));
+        round.set_timer(Timer::Inspection(self.failed.app.clone()), Some(delay));
         InspectionStep::Wait
     }
 }
 
-fn check_launch(app: &Arc<App>, agent: &AgentId, cx: &mut Context) {
-    cx.ask(Effect::CheckLaunch(LaunchCheck { app: app.clone(), agent: agent.clone() }));
+fn check_launch(app: &Arc<App>, agent: &AgentId, round: &mut Round) {
+    round.ask(Effect::CheckLaunch(LaunchCheck { app: app.clone(), agent: agent.clone() }));
 }
 
 /// Returns the writers that share volumes with any of `origins`, also through other writers, each

@@ -35,6 +35,8 @@
 //! | `volume_deletions` | None; stores the engine's requests to delete volumes |
 //! | `retired_reservations` | Kept volumes whose reservations must still give up CPUs and memory |
 //! | `last_restore` | The marker of the instances that are newer than the last restore |
+//! | `cluster` | The engine, and the parts above that describe the master, the agents and their use |
+//! | `round` | The time and the output of a round: records, timers, journal entries, effects and `wakeups` |
 //! | `store` | Changed records, and the stored bytes of each `tenant` |
 
 mod agents;
@@ -42,8 +44,8 @@ mod autoscaler;
 mod built_images;
 mod catalog;
 mod chronicle;
+mod cluster;
 mod config;
-mod context;
 mod deployments;
 mod error;
 mod event;
@@ -67,6 +69,7 @@ mod request;
 mod reservation_id;
 mod retired_reservations;
 mod rooms;
+mod round;
 mod scheduler;
 mod seeds;
 mod sets;

@@ -5,14 +5,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mezzo_apps_model::{App, PathId};
-use mezzo_apps_volumes::FoundVolume;
+use mezzo_apps_volumes::{FoundVolume, Volumes};
 use mezzo_proto::v1;
 use mezzo_toolkit::{AgentProfile, Allocation, Demand, ListedAgent, Mismatch, OfferPool, Owner};
-use mezzo_types::{Resources, Scalar};
+use mezzo_types::{Now, Resources, Scalar};
 
-use crate::context::Context;
+use crate::cluster::{Cluster, InstanceEngine};
 use crate::reservation_id::ReservationId;
 use crate::rooms::RoomId;
+use crate::round::Round;
 use crate::{InstanceId, VolumeId, VolumeRecord, calls, volume_deletions};
 
 /// Limits that keep an ACCEPT within the master's limits. The rest of a full offer is offered again
@@ -50,38 +51,43 @@ pub(crate) struct Offer {
 
 impl Offer {
     /// Reads an offer, destroys the deleted volumes in it, and records the volumes of projects.
-    pub fn receive(message: v1::Offer, cx: &mut Context) -> Offer {
+    pub fn receive(
+        message: v1::Offer,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &mut Volumes,
+    ) -> Offer {
         let mut pool = OfferPool::new(&message);
-        cx.ports.resume(&mut pool, cx.now);
-        let maintenance = pool.check_maintenance(cx.now, cx.config.maintenance_lead);
-        cx.agents.set_maintenance(&pool.agent().id, maintenance.is_some());
+        cluster.ports.resume(&mut pool, round.now);
+        let maintenance = pool.check_maintenance(round.now, round.config.maintenance_lead);
+        cluster.agents.set_maintenance(&pool.agent().id, maintenance.is_some());
 
-        for id in cx.engine.observe_deletions(cx.now, &pool) {
-            volume_deletions::save(&id, cx);
+        for id in cluster.engine.observe_deletions(round.now, &pool) {
+            volume_deletions::save(&id, &mut round.store, &cluster.engine);
         }
-        let reservations = cx.engine.destroy_volumes(cx.now, &mut pool);
+        let reservations = cluster.engine.destroy_volumes(round.now, &mut pool);
 
         // Only an inventory tells whether the volumes of an unknown instance matter.
-        let found = found_volumes(pool.remaining().iter(), cx);
-        cx.volumes.observe(pool.agent(), &found, |id| {
-            id.key().is_some() && cx.engine.deletion(&id.into()).is_none()
+        let found = found_volumes(pool.remaining().iter(), &cluster.engine);
+        volumes.observe(pool.agent(), &found, |id| {
+            id.key().is_some() && cluster.engine.deletion(&id.into()).is_none()
         });
-        let volumes = found.into_iter().map(|volume| volume.id).collect();
+        let found_ids = found.into_iter().map(|volume| volume.id).collect();
 
         let mut owners = Vec::new();
         let mut gang_owner = None;
-        for id in cx.engine.reservations_in(&pool) {
+        for id in cluster.engine.reservations_in(&pool) {
             match &id {
                 ReservationId::Instance(instance) => owners.push(instance.clone()),
                 // An offer also has the reservations of its role's ancestors.
                 ReservationId::Gang(role) if role == pool.role() => {
-                    gang_owner = Some(cx.engine.labels(&id));
+                    gang_owner = Some(cluster.engine.labels(&id));
                 }
                 ReservationId::Volume(_) | ReservationId::Room(_) | ReservationId::Gang(_) => {}
             }
         }
 
-        Offer { owners, gang_owner, volumes, reservations, ..Offer::new(message, pool) }
+        Offer { owners, gang_owner, volumes: found_ids, reservations, ..Offer::new(message, pool) }
     }
 
     /// Returns the offer that an agent would make to `role` if `resources` were free. It serves
@@ -197,8 +203,8 @@ impl Offer {
         driver.or_else(path).or_else(setting)
     }
 
-    pub fn check_maintenance(&self, cx: &Context) -> Option<Mismatch> {
-        self.pool.check_maintenance(cx.now, cx.config.maintenance_lead)
+    pub fn check_maintenance(&self, round: &Round) -> Option<Mismatch> {
+        self.pool.check_maintenance(round.now, round.config.maintenance_lead)
     }
 
     /// Takes the resources for a task, and creates its missing volumes.
@@ -206,12 +212,12 @@ impl Offer {
         &mut self,
         demand: &Demand,
         id: &InstanceId,
-        cx: &Context,
+        cluster: &Cluster,
     ) -> Result<Allocation, Vec<Mismatch>> {
         if demand.volumes.is_empty() {
             return self.pool.take(demand);
         }
-        let allocation = cx.reservation(id).create(&mut self.pool, demand)?;
+        let allocation = cluster.reservation(id).create(&mut self.pool, demand)?;
         self.reservations += 1;
         Ok(allocation)
     }
@@ -235,9 +241,9 @@ impl Offer {
         &mut self,
         demand: &Demand,
         id: &InstanceId,
-        cx: &Context,
+        cluster: &Cluster,
     ) -> Result<Option<Allocation>, Vec<Mismatch>> {
-        let allocation = cx.reservation(id).take_grown(&mut self.pool, demand)?;
+        let allocation = cluster.reservation(id).take_grown(&mut self.pool, demand)?;
         self.reservations += 1;
         if allocation.is_none() {
             self.owners.retain(|owner| owner != id);
@@ -252,9 +258,9 @@ impl Offer {
         &mut self,
         extra: &Demand,
         id: &InstanceId,
-        cx: &Context,
+        cluster: &Cluster,
     ) -> Result<bool, Vec<Mismatch>> {
-        let is_reserved = cx.reservation(id).enlarge(&mut self.pool, extra)?;
+        let is_reserved = cluster.reservation(id).enlarge(&mut self.pool, extra)?;
         if !is_reserved {
             self.reservations += 1;
             self.awaits_next_offer = true;
@@ -263,13 +269,13 @@ impl Offer {
     }
 
     /// Returns whether a part of the instance's reservation is still unused.
-    pub fn has_surplus(&self, id: &InstanceId, cx: &Context) -> bool {
-        cx.reservation(id).has_surplus(&self.pool)
+    pub fn has_surplus(&self, id: &InstanceId, cluster: &Cluster) -> bool {
+        cluster.reservation(id).has_surplus(&self.pool)
     }
 
     /// Gives up the part of a reservation that the instance's running task does not use.
-    pub fn unreserve_surplus(&mut self, id: &InstanceId, cx: &Context) {
-        if cx.reservation(id).free_surplus(&mut self.pool) {
+    pub fn unreserve_surplus(&mut self, id: &InstanceId, cluster: &Cluster) {
+        if cluster.reservation(id).free_surplus(&mut self.pool) {
             self.reservations += 1;
             self.awaits_next_offer = true;
         }
@@ -294,18 +300,18 @@ impl Offer {
     pub fn create_volume(
         &mut self,
         volume: &VolumeRecord,
-        cx: &Context,
+        cluster: &Cluster,
     ) -> Result<(), Vec<Mismatch>> {
-        let reservation = cx.volume_reservation(volume.id());
+        let reservation = cluster.volume_reservation(volume.id());
         self.change_reservation(|pool| reservation.create(pool, &volume.demand(volume.size_mb())))?;
         Ok(())
     }
 
     /// Enlarges or shrinks a room. Returns the apps whose shares have grown.
-    pub fn adjust_room(&mut self, id: &RoomId, cx: &mut Context) -> Vec<PathId> {
-        let reservation = cx.engine.reservation(&id.project, &id.into());
-        let room = cx.rooms.get_or_create(id, &self.agent().id);
-        self.change_reservation(|pool| room.adjust(cx.now, &reservation, pool))
+    pub fn adjust_room(&mut self, id: &RoomId, now: Now, cluster: &mut Cluster) -> Vec<PathId> {
+        let reservation = cluster.engine.reservation(&id.project, &id.into());
+        let room = cluster.rooms.get_or_create(id, &self.agent().id);
+        self.change_reservation(|pool| room.adjust(now, &reservation, pool))
     }
 
     /// Takes the resources for a task that mounts volumes of its project.
@@ -313,11 +319,11 @@ impl Offer {
         &mut self,
         app: &App,
         demand: &Demand,
-        cx: &mut Context,
+        cluster: &mut Cluster,
     ) -> Result<Allocation, Vec<Mismatch>> {
         let id = RoomId::of(app);
-        let reservation = cx.engine.reservation(&app.id, &(&id).into());
-        let room = cx.rooms.get_or_create(&id, &self.agent().id);
+        let reservation = cluster.engine.reservation(&app.id, &(&id).into());
+        let room = cluster.rooms.get_or_create(&id, &self.agent().id);
         self.change_reservation(|pool| room.take(app, demand, &reservation, pool))
     }
 
@@ -351,43 +357,43 @@ impl Offer {
         self.pool.clone().into_operations()
     }
 
-    fn answer(self, cx: &mut Context) {
+    fn answer(self, round: &mut Round, cluster: &mut Cluster) {
         let refuse = match self.launches {
-            0 if self.awaits_next_offer || !cx.has_room_for_launch(self.role()) => {
+            0 if self.awaits_next_offer || !round.has_room_for_launch(self.role()) => {
                 REFUSAL_AFTER_CHANGE
             }
             0 => REFUSAL,
             _ => Duration::ZERO,
         };
-        cx.ports.record(&self.pool);
+        cluster.ports.record(&self.pool);
 
         // After a conflict, the offer of a COMMIT is still outstanding.
         let operations = if self.is_committed { Vec::new() } else { self.pool.into_operations() };
-        cx.call(calls::answer(self.message.id.clone(), operations, refuse));
+        round.call(calls::answer(self.message.id.clone(), operations, refuse));
     }
 }
 
 /// Answers the offers to a role, and sends its commits. A COMMIT follows the answers to the offers
 /// that it does not use, because those offers count against the role's quota limit.
-pub(crate) fn answer_all(mut offers: Vec<Offer>, cx: &mut Context) {
+pub(crate) fn answer_all(mut offers: Vec<Offer>, round: &mut Round, cluster: &mut Cluster) {
     for offer in offers.extract_if(.., |offer| !offer.is_committed) {
-        offer.answer(cx);
+        offer.answer(round, cluster);
     }
-    for commit in std::mem::take(&mut cx.commits) {
-        cx.call(commit);
+    for commit in std::mem::take(&mut round.commits) {
+        round.call(commit);
     }
     for offer in offers {
-        offer.answer(cx);
+        offer.answer(round, cluster);
     }
 }
 
 /// Returns the scheduler's volumes among the resources of an agent.
 pub(crate) fn found_volumes<'a>(
     resources: impl Iterator<Item = &'a mezzo_types::Resource>,
-    cx: &Context,
+    engine: &InstanceEngine,
 ) -> Vec<FoundVolume> {
     let found = resources.filter_map(|resource| {
-        let disk = cx.engine.own_volume(resource)?;
+        let disk = engine.own_volume(resource)?;
         let id = resource.persistence_id()?.parse().ok()?;
         let role = resource.reservation_role().unwrap_or_default().to_owned();
         Some(FoundVolume { id, role, disk })

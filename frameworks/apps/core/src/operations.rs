@@ -46,11 +46,11 @@ use mezzo_apps_model::backup::{
     self, DataSet, OperationKind, OperationPhase, RoleStorage, SetBackups,
 };
 use mezzo_apps_model::{App, PathId, Timestamp};
-use mezzo_apps_volumes::Selector;
+use mezzo_apps_volumes::{Selector, Volumes};
 use mezzo_backups::Kind;
 use mezzo_instances::Standing;
 use mezzo_proto::v1::TaskStatus;
-use mezzo_types::AgentId;
+use mezzo_types::{AgentId, Now};
 
 use self::data::{Data, check_availability, check_certainty};
 pub use self::error::OperationError;
@@ -67,9 +67,10 @@ use self::wait::OperationWait;
 use self::work::Work;
 use crate::catalog::within;
 use crate::chronicle::operations as chronicle;
-use crate::context::Context;
+use crate::cluster::InstanceEngine;
 use crate::offer::Offer;
-use crate::store::{Snapshot, Table};
+use crate::round::Round;
+use crate::store::{Snapshot, Store, Table};
 use crate::timers::Timer;
 use crate::{Error, StopAnswer, StopCheck};
 
@@ -94,14 +95,18 @@ pub(crate) struct Operations {
 
 impl Operations {
     /// Reads the records, and locks the volumes that were locked.
-    pub fn restore(snapshot: &mut Snapshot, cx: &mut Context) -> Operations {
+    pub fn restore(
+        snapshot: &mut Snapshot,
+        store: &mut Store,
+        volumes: &mut Volumes,
+    ) -> Operations {
         let mut operations =
             Operations { storages: Storages::restore(snapshot), ..Operations::default() };
 
         let mut stored = snapshot.read::<RunningOperation>(Table::Operations);
         stored.sort_by_key(RunningOperation::sequence);
         for mut operation in stored {
-            operation.resume(cx);
+            operation.resume(store, volumes);
             operations.insert(operation);
         }
         operations
@@ -126,11 +131,11 @@ impl Operations {
         &mut self,
         plan: OperationPlan,
         author: Option<&str>,
-        cx: &mut Context,
+        round: &mut Round,
     ) -> Vec<String> {
         let mut ids = Vec::new();
         for PlannedOperation { set, work, joins, .. } in plan.orders {
-            ids.push(joins.unwrap_or_else(|| self.enqueue(set, work, author, cx)));
+            ids.push(joins.unwrap_or_else(|| self.enqueue(set, work, author, round)));
         }
         ids
     }
@@ -140,15 +145,15 @@ impl Operations {
         set: DataSet,
         work: Work,
         author: Option<&str>,
-        cx: &mut Context,
+        round: &mut Round,
     ) -> String {
         if work.touches_data() && !work.is_routine() {
-            chronicle::record_request(work.kind(), &set, "started", author, cx);
+            chronicle::record_request(work.kind(), &set, "started", author, round);
         }
 
         let last = self.by_owner.get(&set.owner).and_then(|operations| operations.last());
         let sequence = last.map_or(0, |last| last.sequence() + 1);
-        let operation = RunningOperation::new(sequence, set, work, author, cx);
+        let operation = RunningOperation::new(sequence, set, work, author, round);
         let id = operation.id().to_owned();
         self.insert(operation);
         id
@@ -174,7 +179,13 @@ impl Operations {
             return Err(OperationError::Ended(id.to_owned()).into());
         }
 
-        chronicle::record_request(operation.kind(), operation.set(), "cancelled", author, parts.cx);
+        chronicle::record_request(
+            operation.kind(),
+            operation.set(),
+            "cancelled",
+            author,
+            parts.round,
+        );
         operation.fail(&OperationError::Cancelled.into(), parts);
         Ok(())
     }
@@ -194,10 +205,10 @@ impl Operations {
         &mut self,
         role: &str,
         author: Option<&str>,
-        cx: &mut Context,
+        round: &mut Round,
     ) -> Result<(), Error> {
-        self.storages.remove(role, &mut cx.store)?;
-        chronicle::record_removed_storage(role, author, cx);
+        self.storages.remove(role, &mut round.store)?;
+        chronicle::record_removed_storage(role, author, round);
         Ok(())
     }
 
@@ -244,19 +255,19 @@ impl Operations {
     }
 
     /// Reacts to the start or end of a subscription.
-    pub fn subscription_changed(&mut self, cx: &mut Context) {
+    pub fn subscription_changed(&mut self, now: Now, engine: &mut InstanceEngine) {
         for owner in &self.active {
             for operation in self.by_owner.get_mut(owner).into_iter().flatten() {
                 operation.restart_wait();
-                operation.reconcile(cx);
+                operation.reconcile(now, engine);
             }
         }
         self.note_agents();
     }
 
-    pub fn handle_timeout(&mut self, owner: PathId, cx: &mut Context) {
+    pub fn handle_timeout(&mut self, owner: PathId, now: Now, engine: &mut InstanceEngine) {
         for operation in self.by_owner.get(&owner).into_iter().flatten() {
-            operation.reconcile(cx);
+            operation.reconcile(now, engine);
         }
         self.changed.insert(owner);
     }
@@ -301,8 +312,8 @@ impl Operations {
     pub fn review(&mut self, parts: &mut Parts) -> bool {
         if let Some(owner) = self.changed.pop_first() {
             self.review_operations(&owner, parts);
-            self.drop_ended(&owner, parts.cx);
-        } else if let Some(owner) = self.schedules.pop_due(parts.cx) {
+            self.drop_ended(&owner, parts.round);
+        } else if let Some(owner) = self.schedules.pop_due(parts.round) {
             for selector in selection::of_owner(&owner, parts.view()) {
                 self.follow_schedule(selector, parts);
             }
@@ -347,7 +358,7 @@ impl Operations {
         }
     }
 
-    fn drop_ended(&mut self, owner: &PathId, cx: &mut Context) {
+    fn drop_ended(&mut self, owner: &PathId, round: &mut Round) {
         let Some(operations) = self.by_owner.get_mut(owner) else { return };
         let ended = operations.iter().filter(|operation| !operation.is_active());
         let mut excess = ended.count().saturating_sub(ENDED_MAX);
@@ -356,15 +367,15 @@ impl Operations {
             let (false, Some(ended_at)) = (operation.is_active(), operation.ended_at()) else {
                 return true;
             };
-            let remaining = RETENTION.saturating_sub(cx.time().since(ended_at));
+            let remaining = RETENTION.saturating_sub(round.time().since(ended_at));
             if excess == 0 && !remaining.is_zero() {
-                cx.ensure_timer(Timer::Operations(owner.clone()), remaining);
+                round.ensure_timer(Timer::Operations(owner.clone()), remaining);
                 return true;
             }
 
             excess = excess.saturating_sub(1);
             self.owners.remove(operation.id());
-            cx.store.delete(Table::Operations, operation.id());
+            round.store.delete(Table::Operations, operation.id());
             false
         });
 
@@ -377,27 +388,34 @@ impl Operations {
     /// passing reason, the next review tries again.
     fn follow_schedule(&mut self, selector: Selector, parts: &mut Parts) {
         let data = Data::presumed(&selector, parts.view());
-        self.schedules.note_set(&selector.owner, &data, parts.cx);
+        self.schedules.note_set(&selector.owner, &data, parts.round, parts.volumes);
         let Some(policy) = self.schedules.policy(&data) else { return };
 
         let view = parts.view();
-        let time = view.cx.time();
+        let time = view.round.time();
         if BackupRecord::of(&data, time).next_time(&policy).is_none_or(|next| next > time) {
             return;
         }
 
         let set = data.describe(&selector);
         let storage = self.storages.get(&set.role).cloned();
-        let must_wait = !view.cx.is_subscribed()
-            || view.cx.config.no_launches
+        let must_wait = !view.cluster.engine.is_subscribed()
+            || view.round.config.no_launches
             || storage.is_none()
             || self.working_on(&selector).next().is_some()
-            || data.home().is_some_and(|home| OperationWait::for_agent(home, view.cx).is_some())
+            || data
+                .home()
+                .is_some_and(|home| OperationWait::for_agent(home, &view.cluster.engine).is_some())
             || data.silent_home(&selector, view).is_some()
             || check_availability(&selector, view).is_err();
         if !must_wait {
             let purpose = Purpose::Backup(settings_of(Some(&policy), Kind::Scheduled));
-            self.enqueue(set, Work::Set(SetWork::new(purpose, selector, storage)), None, parts.cx);
+            self.enqueue(
+                set,
+                Work::Set(SetWork::new(purpose, selector, storage)),
+                None,
+                parts.round,
+            );
         }
     }
 

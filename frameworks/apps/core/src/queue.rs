@@ -10,8 +10,9 @@ use mezzo_proto::v1;
 use mezzo_toolkit::{AgentProfile, Mismatch, Rejections};
 use mezzo_types::AgentId;
 
-use crate::context::Context;
+use crate::cluster::InstanceEngine;
 use crate::quota::FIRST_CHECK_DELAY;
+use crate::round::Round;
 use crate::timers::Timer;
 
 /// Number of unused offers that are kept for each app. Offers are large, and only serve as
@@ -126,13 +127,19 @@ pub(crate) struct Queue {
 
 impl Queue {
     /// Replaces the need of an app, and asks for offers if a declined offer could now fit.
-    pub fn set(&mut self, id: &PathId, need: Option<Need>, cx: &mut Context) {
+    pub fn set(
+        &mut self,
+        id: &PathId,
+        need: Option<Need>,
+        round: &mut Round,
+        engine: &mut InstanceEngine,
+    ) {
         let Some(new) = need else {
-            self.remove(id, &mut cx.engine.demands);
+            self.remove(id, &mut engine.demands);
             return;
         };
         if self.entries.get(id).is_none_or(|(old, _)| new.differs_from(old)) {
-            cx.ensure_timer(Timer::Quotas, FIRST_CHECK_DELAY);
+            round.ensure_timer(Timer::Quotas, FIRST_CHECK_DELAY);
         }
 
         if let Some((old, _)) = self.entries.get_mut(id)
@@ -140,18 +147,18 @@ impl Queue {
         {
             let has_grown = new.count > old.count || new.unplaced != old.unplaced;
             if !new.is_delayed && (has_grown || new.tasks < old.tasks) {
-                cx.wakeups.add_role(&new.app.role);
+                round.wakeups.add_role(&new.app.role);
             }
             *old = new;
             return;
         }
 
-        let offers = match self.remove(id, &mut cx.engine.demands) {
+        let offers = match self.remove(id, &mut engine.demands) {
             Some((old, offers)) if old.app.version == new.app.version => offers,
-            _ => OfferStatistics { since: cx.time(), ..OfferStatistics::default() },
+            _ => OfferStatistics { since: round.time(), ..OfferStatistics::default() },
         };
         if !new.is_delayed {
-            cx.engine.demands.add_waiter(&new.app.role);
+            engine.demands.add_waiter(&new.app.role);
             self.due.entry(new.app.role.clone()).or_default().insert((offers.since, id.clone()));
         }
         self.entries.insert(id.clone(), (new, offers));

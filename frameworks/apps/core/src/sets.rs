@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use mezzo_apps_model::{App, PathId, VolumeKey};
-use mezzo_apps_volumes::VolumeCreation;
+use mezzo_apps_volumes::{VolumeCreation, Volumes};
 use mezzo_types::AgentId;
 
 use creation::CREATION_TIMEOUT;
@@ -27,10 +27,13 @@ pub(crate) use report::MountReport;
 pub(crate) use set::VolumeSet;
 use user::User;
 
-use crate::context::Context;
+use crate::built_images::ImageView;
+use crate::cluster::{Cluster, InstanceEngine};
 use crate::offer::Offer;
 use crate::reservation_id::ReservationId;
-use crate::rooms::{RoomId, Size};
+use crate::rooms::{RoomId, Rooms, Size};
+use crate::round::Round;
+use crate::store::Store;
 use crate::timers::Timer;
 use crate::workload::Workload;
 use crate::workloads::Workloads;
@@ -49,11 +52,11 @@ pub(crate) struct Sets {
 
 impl Sets {
     /// Starts without apps, and continues the wait for the volumes that were being created.
-    pub fn restore(cx: &mut Context) -> Sets {
-        let all = cx.volumes.views_within(&PathId::root());
+    pub fn restore(round: &mut Round, volumes: &Volumes) -> Sets {
+        let all = volumes.views_within(&PathId::root());
         let requested = all.filter(|volume| volume.creation() == VolumeCreation::Requested);
         for id in Vec::from_iter(requested.map(|volume| volume.id().clone())) {
-            cx.set_timer(Timer::NewVolume(id), Some(CREATION_TIMEOUT));
+            round.set_timer(Timer::NewVolume(id), Some(CREATION_TIMEOUT));
         }
         Sets::default()
     }
@@ -84,11 +87,16 @@ impl Sets {
 
     /// Reviews the changed projects, whose apps must all have been [updated](Self::update).
     /// Returns false if no project had changed.
-    pub fn review(&mut self, cx: &mut Context) -> bool {
+    pub fn review(
+        &mut self,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &mut Volumes,
+    ) -> bool {
         let has_changed = !self.changed.is_empty();
         while let Some(id) = self.changed.pop_first() {
             let project = self.project_mut(&id);
-            project.review(cx);
+            project.review(round, cluster, volumes);
 
             let lacks_volumes = project.lacks_volumes();
             if project.is_idle() {
@@ -113,9 +121,9 @@ impl Sets {
 
     /// Checks a project's rooms again after the end of a task that the records lack, because its
     /// resources may have returned to a room.
-    pub fn unknown_task_ended(&mut self, app: &PathId, agent: &AgentId, cx: &mut Context) {
+    pub fn unknown_task_ended(&mut self, app: &PathId, agent: &AgentId, rooms: &mut Rooms) {
         let project = app.parent().unwrap_or_default();
-        if cx.rooms.unsettle(&project, agent) {
+        if rooms.unsettle(&project, agent) {
             self.changed.insert(project);
         }
     }
@@ -129,29 +137,37 @@ impl Sets {
         }
     }
 
-    /// Uses the offers to a role for volumes and rooms, before any task gets them.
-    pub fn use_offers(
+    /// Uses the offers to a role for the missing volumes, before any task gets them.
+    pub fn create_volumes(
         &mut self,
         role: &str,
         offers: &mut [Offer],
-        workloads: &Workloads,
-        cx: &mut Context,
+
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &mut Volumes,
+        images: ImageView,
     ) {
-        for offer in &mut *offers {
-            self.tend_agent(offer, workloads, cx);
-        }
         for id in &self.incomplete {
             if let Some(project) = self.projects.get_mut(id) {
-                project.create_volumes(role, offers, cx);
+                project.create_volumes(role, offers, round, cluster, volumes, images);
             }
         }
     }
 
-    fn tend_agent(&mut self, offer: &mut Offer, workloads: &Workloads, cx: &mut Context) {
+    /// Adjusts the volumes and rooms on the agent of an offer.
+    pub fn tend_agent(
+        &mut self,
+        offer: &mut Offer,
+        workloads: &Workloads,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &mut Volumes,
+    ) {
         let agent = offer.agent().clone();
         let mut rooms = BTreeSet::new();
-        let volumes = cx.volumes.views_on(&agent.id).filter(|volume| volume.role() == offer.role());
-        for volume in Vec::from_iter(volumes.cloned()) {
+        let of_role = volumes.views_on(&agent.id).filter(|volume| volume.role() == offer.role());
+        for volume in Vec::from_iter(of_role.cloned()) {
             rooms.insert(RoomId {
                 project: volume.key().project.clone(),
                 role: volume.role().to_owned(),
@@ -160,13 +176,13 @@ impl Sets {
                 continue;
             }
             if offer.has_volume(volume.id()) {
-                upkeep::tend_offered(&volume, offer, workloads, cx);
+                upkeep::tend_offered(&volume, offer, workloads, cluster);
             } else {
-                upkeep::tend_absent(&volume, offer, cx);
+                upkeep::tend_absent(&volume, offer, round.now, cluster, volumes);
             }
         }
 
-        for id in cx.engine.reservations_in(offer.pool()) {
+        for id in cluster.engine.reservations_in(offer.pool()) {
             if let ReservationId::Room(id) = id
                 && id.role == offer.role()
             {
@@ -176,8 +192,8 @@ impl Sets {
         for id in rooms {
             if !offer.is_full() && !self.projects.get(&id.project).is_some_and(ProjectSets::is_held)
             {
-                let woken = offer.adjust_room(&id, cx);
-                cx.wakeups.apps.extend(woken);
+                let woken = offer.adjust_room(&id, round.now, cluster);
+                round.wakeups.apps.extend(woken);
             }
             self.changed.insert(id.project);
         }
@@ -207,19 +223,24 @@ impl Sets {
         &self,
         project: &PathId,
         keys: &BTreeSet<VolumeKey>,
-        cx: &Context,
+        volumes: &Volumes,
     ) -> Placements {
-        self.projects.get(project).map(|own| own.placements_without(keys, cx)).unwrap_or_default()
+        self.projects
+            .get(project)
+            .map(|own| own.placements_without(keys, volumes))
+            .unwrap_or_default()
     }
 
     /// Returns `None` unless the workload mounts volumes.
     pub fn report<'a>(
         &'a self,
         workload: &'a Workload,
-        cx: &'a Context,
+        round: &'a Round,
+        cluster: &'a Cluster,
+        volumes: &'a Volumes,
     ) -> Option<MountReport<'a>> {
         let (project, user) = self.user(workload.id())?;
-        Some(MountReport { project, user, workload, cx })
+        Some(MountReport { project, user, workload, round, cluster, volumes })
     }
 
     /// Returns the set of a volume, if a definition mounts that volume.
@@ -253,10 +274,15 @@ impl Sets {
 }
 
 /// Gives up a new volume that no offer has shown in time. No task has started on it.
-pub(crate) fn end_creation(id: &VolumeId, cx: &mut Context) {
-    if cx.volumes.get(id).is_some_and(|volume| volume.creation() == VolumeCreation::Requested) {
-        cx.volumes.discard(id);
-        volume_deletions::request_if_deleted(id, cx);
+pub(crate) fn end_creation(
+    id: &VolumeId,
+    store: &mut Store,
+    engine: &mut InstanceEngine,
+    volumes: &mut Volumes,
+) {
+    if volumes.get(id).is_some_and(|volume| volume.creation() == VolumeCreation::Requested) {
+        volumes.discard(id);
+        volume_deletions::request_if_deleted(id, store, engine, volumes);
     }
 }
 

@@ -35,6 +35,7 @@ mod waiter;
 use std::collections::{BTreeMap, BTreeSet};
 
 use mezzo_apps_model::{App, PathId};
+use mezzo_apps_volumes::Volumes;
 use mezzo_toolkit::{ListedAgent, Mismatch};
 use mezzo_types::{AgentId, NetworkMode, Quantities, Resources};
 
@@ -51,10 +52,12 @@ pub(crate) use service::PlannedApp;
 use step::{Step, StepKind};
 pub(crate) use waiter::{WaitVerdict, WaiterTrial};
 
-use crate::context::Context;
+use crate::built_images::ImageView;
+use crate::cluster::Cluster;
 use crate::offer::Offer;
 use crate::plan::CarryOver;
 use crate::quota::{Quotas, Shortage};
+use crate::round::Round;
 use crate::sets::{Placements, VolumeSet, check_agent};
 
 /// Maximum number of times that a trial compares an app with an agent. The leader does nothing else
@@ -87,7 +90,10 @@ struct Balance {
 
 pub(crate) struct Trial<'a> {
     listing: &'a Listing,
-    cx: &'a Context,
+    round: &'a Round,
+    cluster: &'a Cluster,
+    volumes: &'a Volumes,
+    images: ImageView<'a>,
     placements: Placements,
     networks: BTreeMap<PathId, NetworkMode>,
     /// The free resources of the agents that the steps or a [`Relief`] have changed.
@@ -105,16 +111,22 @@ impl<'a> Trial<'a> {
         services: &[PlannedApp],
         carry_over: &CarryOver,
         listing: &'a Listing,
-        cx: &'a Context,
+        round: &'a Round,
+        cluster: &'a Cluster,
+        volumes: &'a Volumes,
+        images: ImageView<'a>,
     ) -> TrialFindings {
         let placements =
             services.iter().map(|service| (service.app.id.clone(), service.empty_placement()));
         let networks =
             services.iter().map(|service| (service.app.id.clone(), service.app.task_network()));
-        let Relief { free, quotas } = Relief::of(listing, cx);
+        let Relief { free, quotas } = Relief::of(listing, &cluster.engine);
         let mut trial = Trial {
             listing,
-            cx,
+            round,
+            cluster,
+            volumes,
+            images,
             placements: placements.collect(),
             networks: networks.collect(),
             free,
@@ -122,11 +134,11 @@ impl<'a> Trial<'a> {
             balances: BTreeMap::new(),
             cursor: 0,
             checks_left: CHECKS_MAX,
-            findings: TrialFindings::new(services, listing, cx),
+            findings: TrialFindings::new(services, listing, &round.config),
         };
 
         let sets = VolumeSet::all(services.iter().flat_map(PlannedApp::members));
-        let steps = Step::all(services, &sets, carry_over, listing, cx);
+        let steps = Step::all(services, &sets, carry_over, listing, &cluster.engine, volumes);
         let suited = trial.drop_unsuited(steps);
 
         for service in services {
@@ -199,7 +211,11 @@ impl<'a> Trial<'a> {
 
     /// Carries out a step, or changes nothing.
     fn place(&mut self, step: &Step) -> Result<(), PlacementFailure> {
-        if let Some(ban) = step.creation.as_ref().and_then(|creation| creation.ban(self.cx)) {
+        if let Some(ban) = step
+            .creation
+            .as_ref()
+            .and_then(|creation| creation.ban(self.round, &self.cluster.last_restore, self.volumes))
+        {
             return Err(PlacementFailure::Blocked(ObstacleCause::Ban(ban.to_string())));
         }
         let (agent, taken) = self.find_agent(step, Pass::Current)?;
@@ -337,12 +353,19 @@ impl<'a> Trial<'a> {
 
         if pass == Pass::Empty {
             misfits.retain(|misfit| !matches!(misfit.mismatch, Mismatch::Problem { .. }));
-        } else if !is_available(agent, self.cx) {
+        } else if !is_available(agent, self.cluster) {
             misfits.push(Misfit::new(step.app, UNAVAILABLE));
         } else if misfits.is_empty()
             && let Some(creation) = &step.creation
         {
-            let mismatches = creation.check(offer, &self.placements, self.cx);
+            let mismatches = creation.check(
+                offer,
+                &self.placements,
+                self.round,
+                self.cluster,
+                self.volumes,
+                self.images,
+            );
             misfits.extend(mismatches.into_iter().map(|mismatch| Misfit::new(step.app, mismatch)));
         }
         if misfits.is_empty() { Ok(taken) } else { Err(misfits) }
@@ -352,7 +375,9 @@ impl<'a> Trial<'a> {
     /// constraints nor the agent's problems apply there.
     fn check_instance(&self, app: &App, step: &Step, offer: &Offer) -> Vec<Mismatch> {
         match (step.home, self.networks.get(&app.id)) {
-            (None, Some(network)) => check_agent(app, network, offer, &self.placements, self.cx),
+            (None, Some(network)) => {
+                check_agent(app, network, offer, &self.placements, self.cluster, self.images)
+            }
             _ => Vec::from_iter(offer.check_agent_support(app)),
         }
     }
@@ -365,7 +390,7 @@ impl<'a> Trial<'a> {
     }
 }
 
-fn is_available(agent: &ListedAgent, cx: &Context) -> bool {
-    let condition = cx.engine.conditions().get(&agent.id);
-    agent.is_active && condition.suspicion.is_none() && !cx.is_evacuating(&agent.id)
+fn is_available(agent: &ListedAgent, cluster: &Cluster) -> bool {
+    let condition = cluster.engine.conditions().get(&agent.id);
+    agent.is_active && condition.suspicion.is_none() && !cluster.is_evacuating(&agent.id)
 }

@@ -1,12 +1,12 @@
 //! The stored form of the engine's requests to delete volumes.
 
-use mezzo_apps_volumes::Destruction;
+use mezzo_apps_volumes::{Destruction, Volumes};
 use mezzo_instances::Deletion;
 use serde::{Deserialize, Serialize};
 
-use crate::context::Context;
+use crate::cluster::InstanceEngine;
 use crate::reservation_id::ReservationId;
-use crate::store::{Snapshot, Table};
+use crate::store::{Snapshot, Store, Table};
 use crate::{InstanceId, VolumeId, tenant};
 
 #[derive(Serialize, Deserialize)]
@@ -17,61 +17,66 @@ struct DeletionRecord {
     agent: String,
 }
 
-pub(crate) fn restore(snapshot: &mut Snapshot, cx: &mut Context) {
+pub(crate) fn restore(snapshot: &mut Snapshot, store: &mut Store, engine: &mut InstanceEngine) {
     for DeletionRecord { id, role, agent } in snapshot.read(Table::VolumeDeletions) {
-        charge(&id, cx);
+        charge(&id, store);
         let owner = id.owner();
-        cx.engine.delete(id, Deletion { owner, role, agent: agent.into() });
+        engine.delete(id, Deletion { owner, role, agent: agent.into() });
     }
 }
 
 /// Has the engine destroy a view, or the volumes of an instance.
-pub(crate) fn request(destruction: &Destruction, cx: &mut Context) {
+pub(crate) fn request(destruction: &Destruction, store: &mut Store, engine: &mut InstanceEngine) {
     let volume = destruction.volume();
     let id = ReservationId::of_volume(volume);
     let role = volume.role().to_owned();
 
     let deletion = Deletion { owner: id.owner(), role, agent: volume.agent().id.clone() };
-    if let Some(evicted) = cx.engine.delete(id.clone(), deletion) {
-        save(&evicted, cx);
+    if let Some(evicted) = engine.delete(id.clone(), deletion) {
+        save(&evicted, store, engine);
     }
-    save(&id, cx);
-    charge(&id, cx);
+    save(&id, store, engine);
+    charge(&id, store);
 }
 
 /// Destroys the data of a volume if the volume is deleted.
-pub(crate) fn request_if_deleted(id: &VolumeId, cx: &mut Context) {
-    if let Some(destruction) = cx.volumes.destroy(id) {
-        request(&destruction, cx);
+pub(crate) fn request_if_deleted(
+    id: &VolumeId,
+    store: &mut Store,
+    engine: &mut InstanceEngine,
+    volumes: &mut Volumes,
+) {
+    if let Some(destruction) = volumes.destroy(id) {
+        request(&destruction, store, engine);
     }
 }
 
 /// Withdraws the request for an instance whose volumes have turned out to be in use.
-pub(crate) fn withdraw(id: &InstanceId, cx: &mut Context) {
+pub(crate) fn withdraw(id: &InstanceId, store: &mut Store, engine: &mut InstanceEngine) {
     let id = id.into();
-    if cx.engine.deletion(&id).is_some() {
-        cx.engine.end_deletion(&id);
-        save(&id, cx);
+    if engine.deletion(&id).is_some() {
+        engine.end_deletion(&id);
+        save(&id, store, engine);
     }
 }
 
 /// Stores the engine's request for a reservation, or the end of that request.
-pub(crate) fn save(id: &ReservationId, cx: &mut Context) {
-    match cx.engine.deletion(id) {
+pub(crate) fn save(id: &ReservationId, store: &mut Store, engine: &InstanceEngine) {
+    match engine.deletion(id) {
         Some(Deletion { role, agent, .. }) => {
             let record =
                 DeletionRecord { id: id.clone(), role: role.clone(), agent: agent.to_string() };
-            cx.store.put(Table::VolumeDeletions, record_name(id), &record);
+            store.put(Table::VolumeDeletions, record_name(id), &record);
         }
-        None => cx.store.delete(Table::VolumeDeletions, record_name(id)),
+        None => store.delete(Table::VolumeDeletions, record_name(id)),
     }
 }
 
 /// Counts the request for a project's volume against the project's tenant.
-fn charge(id: &ReservationId, cx: &mut Context) {
+fn charge(id: &ReservationId, store: &mut Store) {
     if let ReservationId::Volume(volume) = id {
         let tenant = tenant::of_group(volume.project());
-        cx.store.assign(Table::VolumeDeletions, record_name(id), tenant);
+        store.assign(Table::VolumeDeletions, record_name(id), tenant);
     }
 }
 

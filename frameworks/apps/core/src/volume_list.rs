@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 
 use mezzo_apps_model::PathId;
 use mezzo_apps_model::api::{Volume, VolumeState};
+use mezzo_apps_volumes::Volumes;
 
-use crate::context::Context;
 use crate::sets::Sets;
+use crate::volume_growth::VolumeGrowth;
 use crate::workloads::Workloads;
 use crate::{VolumePhase, VolumeRecord};
 
@@ -16,32 +17,45 @@ pub(crate) fn within(
     group: &PathId,
     sets: &Sets,
     workloads: &Workloads,
-    cx: &Context,
+    growth: &VolumeGrowth,
+    volumes: &Volumes,
 ) -> Vec<Volume> {
     let tasks = workloads.mounting(group);
     let in_use = BTreeSet::from_iter(tasks.flat_map(|task| task.app.volume_keys(task.index)));
 
     let mut views = Vec::new();
-    for view in cx.volumes.views_within(group) {
-        views.extend(describe(view, sets.users(view), in_use.contains(view.key()), cx));
+    for view in volumes.views_within(group) {
+        views.extend(describe(
+            view,
+            sets.users(view),
+            in_use.contains(view.key()),
+            growth,
+            volumes,
+        ));
     }
     views.retain(|volume| volume.app.is_within(id) || volume.users.contains(id));
     views.sort_by_cached_key(|volume| (volume.name.clone(), !volume.state.is_current()));
 
-    let mut resources = Vec::from_iter(cx.volumes.within(id).filter(|volume| !volume.is_view()));
+    let mut resources = Vec::from_iter(volumes.within(id).filter(|volume| !volume.is_view()));
     resources.sort_by_key(|volume| !volume.has_instance());
-    let mut volumes = Vec::new();
+    let mut listed = Vec::new();
     for resource in resources {
         let instance = resource.reservation().and_then(|id| workloads.instance(&id));
         // Among the candidates, only the instance's own volumes have a user.
-        let user = instance.filter(|_| cx.volumes.conflict(resource).is_some());
+        let user = instance.filter(|_| volumes.conflict(resource).is_some());
         let users = Vec::from_iter(user.map(|own| own.id.app.clone()));
-        volumes.extend(describe(resource, users, instance.is_some_and(|own| !own.is_idle()), cx));
+        listed.extend(describe(
+            resource,
+            users,
+            instance.is_some_and(|own| !own.is_idle()),
+            growth,
+            volumes,
+        ));
     }
 
-    volumes.extend(views);
-    volumes.sort_by(|left, right| (&left.app, left.index).cmp(&(&right.app, right.index)));
-    volumes
+    listed.extend(views);
+    listed.sort_by(|left, right| (&left.app, left.index).cmp(&(&right.app, right.index)));
+    listed
 }
 
 /// Returns `None` for a volume that users do not see.
@@ -63,15 +77,16 @@ fn describe(
     record: &VolumeRecord,
     users: Vec<PathId>,
     is_in_use: bool,
-    cx: &Context,
+    growth: &VolumeGrowth,
+    volumes: &Volumes,
 ) -> Option<Volume> {
-    let state = match cx.volumes.conflict(record) {
+    let state = match volumes.conflict(record) {
         Some(_) => VolumeState::Contested,
         None => state_of(record, !users.is_empty(), is_in_use)?,
     };
 
     let key = record.key();
-    let usage = cx.growth.use_of(record.id());
+    let usage = growth.use_of(record.id());
     Some(Volume {
         app: key.project.clone(),
         of_project: record.is_view(),

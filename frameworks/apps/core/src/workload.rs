@@ -45,6 +45,7 @@ use std::time::Duration;
 use mezzo_apps_model::api::{RunCommand, RunState};
 use mezzo_apps_model::routing::{Counts, Sample};
 use mezzo_apps_model::{App, Job, OneOff, PathId, Promote, Timestamp};
+use mezzo_apps_volumes::Volumes;
 use mezzo_instances::Stop;
 use mezzo_proto::v1::TaskState;
 use mezzo_toolkit::Placement;
@@ -60,7 +61,7 @@ use failures::Failures;
 use gang_attempt::{GangAttempt, Sequel};
 use gang_wait::GangWait;
 use instances::Instances;
-pub(crate) use launch::check_machine;
+pub(crate) use launch::{LaunchOrder, check_machine};
 use launch_checks::LaunchChecks;
 use places::PlaceSearch;
 use pulls::Pulls;
@@ -81,13 +82,16 @@ use target::{Mark, RolloutStage, Target, WorkloadKind};
 pub(crate) use tasks::CommitAnswer;
 
 use crate::autoscaler::Autoscaler;
+use crate::built_images::ImageView;
 use crate::catalog::VersionCache;
-use crate::context::Context;
+use crate::cluster::{Cluster, InstanceEngine};
+use crate::peerings::Peerings;
 use crate::plan::Basis;
-use crate::store::Table;
+use crate::round::Round;
+use crate::store::{Store, Table};
 use crate::timers::{AppTimer, Timer};
 use crate::volume_writers::Writer;
-use crate::{Goal, Instance, InstanceId, LaunchCheck, Pull, RestoreError, Transition};
+use crate::{Config, Goal, Instance, InstanceId, LaunchCheck, Pull, RestoreError, Transition};
 
 /// Time without a launch after which the stable release fills the empty slots. The master needs 5 s
 /// to rescind the offers of other frameworks.
@@ -215,22 +219,29 @@ impl Workload {
     }
 
     /// Puts a definition into effect. `transition` has the conditions, if the release is new.
-    pub fn define(&mut self, app: &Arc<App>, transition: &Transition, cx: &mut Context) {
+    pub fn define(
+        &mut self,
+        app: &Arc<App>,
+        transition: &Transition,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &mut Volumes,
+    ) {
         let is_new = std::mem::take(&mut self.record.removed);
         if !is_new && app.version == self.app().version {
             return;
         }
 
-        self.end_rebalance(None, cx);
+        self.end_rebalance(None, round, cluster, volumes);
         self.record.rebalance = None;
-        self.carry_count_over(app, is_new, cx);
+        self.carry_count_over(app, is_new, round);
         if let Some(job) = &app.mezzo.job {
             let runs_now = is_new && transition.restores.is_none();
-            self.record.runs.define(job, runs_now, &mut self.instances, cx);
+            self.record.runs.define(job, runs_now, &mut self.instances, round, cluster, volumes);
         }
 
         if is_new || app.config_version() != self.app().config_version() {
-            self.begin_release(app, transition, cx);
+            self.begin_release(app, transition, round, cluster, volumes);
         } else {
             self.releases.configure(app.clone());
             // Scaling must not save a release that is about to fail.
@@ -247,42 +258,53 @@ impl Workload {
                 old.has_completed() && old.app.config_version() == app.config_version()
             };
             for id in self.instances.ids(is_void) {
-                self.instances.forget(&id, cx);
+                self.instances.forget(&id, round, cluster);
             }
         }
 
         self.resize = resize::ResizeAttempt::of(app);
         self.quota.shortage = None;
         self.gang_wait.reset_delay();
-        self.instances.change_delays(DelayChange::ResetAll, cx);
-        self.releases_changed(cx);
+        self.instances.change_delays(DelayChange::ResetAll, round.now);
+        self.releases_changed(round, &mut cluster.peerings);
         // The `unreachableStrategy` may be new.
         for instance in self.instances.iter().filter(|instance| instance.is_unreachable()) {
-            self.instances.set_timer(instance, cx);
+            self.instances.set_timer(instance, round, cluster, volumes);
         }
     }
 
-    fn begin_release(&mut self, app: &Arc<App>, transition: &Transition, cx: &mut Context) {
+    fn begin_release(
+        &mut self,
+        app: &Arc<App>,
+        transition: &Transition,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &mut Volumes,
+    ) {
         // The failures of a version that ran nowhere say nothing about the agents.
         if !self.instances.iter().any(|instance| self.serves(instance)) {
             self.failed_starts = FailedStarts::default();
         }
         self.record.failures.reset();
         self.search = PlaceSearch::default();
-        self.restart_stand_in_delay(cx);
+        self.restart_stand_in_delay(round);
 
         let was_migrating = self.releases.conditions.needs_run;
         self.releases.push(app.clone(), transition.restores, transition.after.clone());
         self.releases.conditions.needs_run |= transition.repeats && app.mezzo.runs_on_deploy();
         if self.releases.conditions.needs_run {
             // The success of an earlier run must not count for this release.
-            self.record.runs.stop(&mut self.instances, Stop::Retire, cx);
-            self.record.runs.start(cx.time());
+            self.record.runs.stop(&mut self.instances, Stop::Retire, round, cluster, volumes);
+            self.record.runs.start(round.time());
         } else if was_migrating {
             self.record.runs.abandon();
         }
 
-        let check = self.record.response_check.take().map(|own| own.pass_on(&self.instances, cx));
+        let check = self
+            .record
+            .response_check
+            .take()
+            .map(|own| own.pass_on(&self.instances, round, cluster, volumes));
         if transition.checks_responses && ResponseCheck::applies_to(&self.releases) {
             self.record.response_check = Some(check.unwrap_or_default());
         }
@@ -290,7 +312,12 @@ impl Workload {
 
     /// Stops the instances of an app with one instance per agent that its constraints no longer
     /// allow. A mistyped constraint must not end the app.
-    fn leave_excluded_agents(&mut self, cx: &mut Context) {
+    fn leave_excluded_agents(
+        &mut self,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &mut Volumes,
+    ) {
         if self.kind() != WorkloadKind::PerAgent || self.releases.conditions.are_limiting() {
             self.may_have_excluded_agents = false;
             return;
@@ -313,42 +340,54 @@ impl Workload {
 
         self.may_have_excluded_agents = false;
         for id in self.instances.ids(is_excluded) {
-            self.instances.stop(&id, Goal::Decommissioned, Stop::Retire, cx);
+            self.instances.stop(&id, Goal::Decommissioned, Stop::Retire, round, cluster, volumes);
         }
     }
 
     /// Stops all instances for good. `goal` decides the fate of their volumes.
-    pub fn remove(&mut self, goal: Goal, cx: &mut Context) {
+    pub fn remove(
+        &mut self,
+        goal: Goal,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &mut Volumes,
+    ) {
         if self.record.removed {
             return;
         }
 
         // A later app with fewer instances must get the volumes that ran last.
-        scale_order::put_first(&mut self.instances, &[], cx);
+        scale_order::put_first(&mut self.instances, &[], round, cluster, volumes);
 
         self.record = Workload::new(self.app()).record;
         self.releases = Releases::new(self.app().clone());
         self.search = PlaceSearch::default();
         self.watch = None;
         self.awaited_writer = None;
-        cx.peerings.undefine(self.id());
+        cluster.peerings.undefine(self.id());
         for id in self.instances.ids(|_| true) {
             match goal {
-                Goal::Decommissioned => self.instances.wipe(&id, cx),
-                _ => self.instances.stop(&id, goal, Stop::Requested, cx),
+                Goal::Decommissioned => self.instances.wipe(&id, round, cluster, volumes),
+                _ => self.instances.stop(&id, goal, Stop::Requested, round, cluster, volumes),
             }
         }
-        self.set_schedule_timer(cx);
-        self.save(cx);
+        self.set_schedule_timer(round);
+        self.save(&mut round.store);
     }
 
     /// Keeps the volumes that would be destroyed when their tasks end.
-    pub fn keep_volumes(&mut self, cx: &mut Context) {
+    pub fn keep_volumes(
+        &mut self,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &mut Volumes,
+    ) {
         let is_doomed =
             |instance: &Instance| instance.is_resident() && instance.goal == Goal::Decommissioned;
         for id in self.instances.ids(is_doomed) {
-            cx.volumes.spare(&id);
-            self.instances.edit(&id, cx, |instance| instance.goal = Goal::Kept);
+            volumes.spare(&id);
+            self.instances
+                .edit(&id, round, cluster, volumes, |instance| instance.goal = Goal::Kept);
         }
     }
 
@@ -388,56 +427,62 @@ impl Workload {
     }
 
     /// Starts or ends the enforcement of the deployment's limits.
-    pub fn watch(&mut self, is_watched: bool, cx: &mut Context) {
+    pub fn watch(&mut self, is_watched: bool, round: &mut Round) {
         self.watch = is_watched.then(Watch::default);
-        self.restart_deadline(cx);
+        self.restart_deadline(round);
     }
 
     /// Keeps a failed release and the old instances as they are.
-    pub fn pause(&mut self, reason: String, cx: &mut Context) {
+    pub fn pause(&mut self, reason: String, round: &mut Round, peerings: &mut Peerings) {
         self.releases.conditions.failure = Some(reason);
-        self.releases_changed(cx);
+        self.releases_changed(round, peerings);
     }
 
     /// Stops instances, which are replaced once the workload converges again.
-    pub fn suspend(&mut self, ids: &[InstanceId], cx: &mut Context) {
+    pub fn suspend(
+        &mut self,
+        ids: &[InstanceId],
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &mut Volumes,
+    ) {
         for id in ids {
-            self.instances.stop(id, Goal::Running, Stop::Failed, cx);
+            self.instances.stop(id, Goal::Running, Stop::Failed, round, cluster, volumes);
         }
     }
 
     /// Keeps the release that a rollback leaves from starting again.
-    pub fn keep_stopped(&mut self, cx: &mut Context) {
+    pub fn keep_stopped(&mut self, round: &mut Round, peerings: &mut Peerings) {
         self.releases.keep_stopped();
-        self.review_stand_in(cx);
+        self.review_stand_in(round, peerings);
     }
 
     /// Ends the wait for another app.
-    pub fn dependency_deployed(&mut self, id: &PathId, cx: &mut Context) {
+    pub fn dependency_deployed(&mut self, id: &PathId, round: &mut Round, peerings: &mut Peerings) {
         self.releases.conditions.after.remove(id);
-        self.releases_changed(cx);
+        self.releases_changed(round, peerings);
     }
 
-    pub fn promote(&mut self, cx: &mut Context) {
+    pub fn promote(&mut self, round: &mut Round, peerings: &mut Peerings) {
         self.releases.conditions.promote();
-        self.retry_responses(cx);
-        self.reset_failures(cx);
-        self.releases_changed(cx);
+        self.retry_responses(round);
+        self.reset_failures(round);
+        self.releases_changed(round, peerings);
     }
 
-    pub fn reset_failures(&mut self, cx: &mut Context) {
+    pub fn reset_failures(&mut self, round: &mut Round) {
         self.gang_wait.reset_delay();
-        self.instances.change_delays(DelayChange::ResetAll, cx);
+        self.instances.change_delays(DelayChange::ResetAll, round.now);
         self.record.failures.reset();
-        self.save(cx);
+        self.save(&mut round.store);
     }
 
     /// Lets the limits of the deployment begin again, but keeps the launch delays.
-    pub fn excuse_failures(&mut self, cx: &mut Context) {
+    pub fn excuse_failures(&mut self, round: &mut Round) {
         self.record.failures.reset();
-        self.retry_responses(cx);
-        self.watch(self.watch.is_some(), cx);
-        self.save(cx);
+        self.retry_responses(round);
+        self.watch(self.watch.is_some(), round);
+        self.save(&mut round.store);
     }
 
     /// Returns the old and the new release, while the routers should compare them.
@@ -458,31 +503,45 @@ impl Workload {
     }
 
     /// `has_starting_peer` is true while another app of the deployment may cause errors.
-    pub fn record_responses(&mut self, sample: Sample, has_starting_peer: bool, cx: &mut Context) {
+    pub fn record_responses(
+        &mut self,
+        sample: Sample,
+        has_starting_peer: bool,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &Volumes,
+    ) {
         // Old instances that stay would fail without that peer too, which excuses the new release.
         let is_disturbed = has_starting_peer && self.capacity().stops_first();
         let Some(check) = &mut self.record.response_check else { return };
         let was_waiting = check.awaits_baseline();
-        if check.record(sample, is_disturbed, &mut self.instances, cx) {
-            self.save(cx);
+        if check.record(sample, is_disturbed, &mut self.instances, round, cluster, volumes) {
+            self.save(&mut round.store);
         }
 
         // The wait for the old release takes no time from the new release.
         if was_waiting {
-            self.restart_deadline(cx);
+            self.restart_deadline(round);
         }
     }
 
-    fn retry_responses(&mut self, cx: &mut Context) {
+    fn retry_responses(&mut self, round: &mut Round) {
         if let Some(check) = &mut self.record.response_check {
-            check.retry(&self.instances, cx);
+            check.retry(&self.instances, round);
         }
     }
 
-    fn review_responses(&mut self, cx: &mut Context) {
+    fn review_responses(&mut self, round: &mut Round, cluster: &mut Cluster, volumes: &Volumes) {
         let Some(check) = &mut self.record.response_check else { return };
         let has_just_failed = check.is_comparing() && check.failure().is_some();
-        check.review(self.watch.is_some(), &self.releases, &mut self.instances, cx);
+        check.review(
+            self.watch.is_some(),
+            &self.releases,
+            &mut self.instances,
+            round,
+            cluster,
+            volumes,
+        );
 
         if self.releases.is_proven() {
             self.record.response_check = None;
@@ -490,9 +549,9 @@ impl Workload {
             // `mezzo app logs --failed` prints the output of this instance.
             if let Some(instance) = self.instances.iter().find(|own| self.serves(own)) {
                 let cause = "the instance answered its requests with errors".to_owned();
-                self.record.failures.set_last(instance, cause, cx.time());
+                self.record.failures.set_last(instance, cause, round.time());
             }
-            self.save(cx);
+            self.save(&mut round.store);
         }
     }
 
@@ -501,9 +560,9 @@ impl Workload {
         std::mem::take(&mut self.has_new_completion) && self.app().repeats_after_changes()
     }
 
-    pub fn set_basis(&mut self, basis: Basis, cx: &mut Context) {
+    pub fn set_basis(&mut self, basis: Basis, store: &mut Store) {
         self.record.basis = Some(basis);
-        self.save(cx);
+        self.save(store);
     }
 
     /// Returns the basis of the completion that keeps the newest release from running.
@@ -513,14 +572,20 @@ impl Workload {
     }
 
     /// Acts on the changes since the last call.
-    pub fn converge(&mut self, cx: &mut Context) -> DeploymentProgress {
-        self.instances.change_delays(DelayChange::Expire, cx);
-        self.set_timer(AppTimer::Backoff, self.instances.delays().shortest(cx.now), cx);
+    pub fn converge(
+        &mut self,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &mut Volumes,
+        images: ImageView,
+    ) -> DeploymentProgress {
+        self.instances.change_delays(DelayChange::Expire, round.now);
+        self.set_timer(AppTimer::Backoff, self.instances.delays().shortest(round.now), round);
         if !self.record.removed {
-            self.advance(cx);
+            self.advance(round, cluster, volumes, images);
         }
         if self.is_complete() {
-            self.watch(false, cx);
+            self.watch(false, round);
             // The agents may delete the images that no task uses.
             if self.rebalancing().is_none() {
                 self.search.pulls = Pulls::default();
@@ -534,56 +599,73 @@ impl Workload {
         let Some(watch) = &mut self.watch else { return DeploymentProgress::Ongoing };
         if done > watch.best {
             watch.best = done;
-            self.restart_deadline(cx);
+            self.restart_deadline(round);
         }
         self.exceeded_limit().map_or(DeploymentProgress::Ongoing, DeploymentProgress::Failed)
     }
 
-    fn advance(&mut self, cx: &mut Context) {
-        self.review_responses(cx);
+    fn advance(
+        &mut self,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &mut Volumes,
+        images: ImageView,
+    ) {
+        self.review_responses(round, cluster, volumes);
         let promotes_itself = self.app().mezzo.promote == Some(Promote::Auto) && self.desired() > 0;
         if promotes_itself && self.awaits_promotion() {
-            self.promote(cx);
+            self.promote(round, &mut cluster.peerings);
         }
         if self.releases.conditions.is_empty()
-            && self.resize.take_if(|attempt| !attempt.advance(&self.instances, cx)).is_some()
+            && self
+                .resize
+                .take_if(|attempt| !attempt.advance(&self.instances, round, &cluster.engine))
+                .is_some()
         {
-            self.update_target(cx);
+            self.update_target(round, &mut cluster.peerings);
         }
 
         if self.may_have_excluded_agents {
-            self.leave_excluded_agents(cx);
+            self.leave_excluded_agents(round, cluster, volumes);
         }
-        self.advance_rebalance(cx);
-        self.end_replacements(cx);
+        self.advance_rebalance(round, cluster, volumes);
+        self.end_replacements(round, cluster, volumes);
         if let Some(job) = self.app().clone().mezzo.job.as_ref().filter(|job| job.gang.is_some()) {
-            self.advance_gang(job, cx);
+            self.advance_gang(job, round, cluster, volumes);
         }
 
         if self.kind() != WorkloadKind::Job {
             let capacity = self.capacity();
             let order = self.stop_order();
-            rollout::scale(&mut self.instances, capacity, order, &self.record.replacements, cx);
+            rollout::scale(
+                &mut self.instances,
+                capacity,
+                order,
+                &self.record.replacements,
+                round,
+                cluster,
+                volumes,
+            );
             if !self.record.response_check.as_ref().is_some_and(ResponseCheck::awaits_baseline) {
-                self.replace_instances(cx);
+                self.replace_instances(round, cluster, volumes, images);
             }
         } else if let Some(one_off) = self.app().one_off() {
-            self.advance_one_off(one_off, cx);
+            self.advance_one_off(one_off, round, cluster, volumes);
         } else if self.record.runs.is_abandoned() && self.instances.counts().tasks == 0 {
-            self.record.runs.stop(&mut self.instances, Stop::Retire, cx);
-            self.save(cx);
+            self.record.runs.stop(&mut self.instances, Stop::Retire, round, cluster, volumes);
+            self.save(&mut round.store);
         }
 
         let stable_version = self.releases.stable().map(|stable| stable.version);
         if stable_version != Some(self.app().version) && self.has_worked() {
             self.releases.prove();
-            self.review_responses(cx);
-            self.review_stand_in(cx);
+            self.review_responses(round, cluster, volumes);
+            self.review_stand_in(round, &mut cluster.peerings);
         }
 
-        self.awaited_writer = self.find_awaited_writer(cx);
+        self.awaited_writer = self.find_awaited_writer(&cluster.writers);
         self.forget_past_limits();
-        self.time_stand_ins(cx);
+        self.time_stand_ins(round);
     }
 
     /// Returns whether a gang's first active run waits only for the end of an attempt's last tasks.
@@ -602,15 +684,21 @@ impl Workload {
 
     /// Stops all ranks if any rank is missing, whatever the cause, and counts the attempt when
     /// their tasks have ended.
-    fn advance_gang(&mut self, job: &Job, cx: &mut Context) {
+    fn advance_gang(
+        &mut self,
+        job: &Job,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &mut Volumes,
+    ) {
         for id in gang_attempt::lost_ranks(&self.instances) {
-            self.give_up(&id, cx);
+            self.give_up(&id, round, cluster, volumes);
         }
 
         let runs = &self.record.runs;
         if self.releases.unbind_run(|number| runs.active(number).is_some_and(|run| run.attempt > 0))
         {
-            self.save(cx);
+            self.save(&mut round.store);
         }
 
         let is_whole = match &self.record.attempt {
@@ -622,65 +710,78 @@ impl Workload {
             return;
         }
 
-        gang_attempt::stop_ranks(&mut self.instances, cx);
+        gang_attempt::stop_ranks(&mut self.instances, round, cluster, volumes);
         if self.instances().next().is_some() {
-            self.gang_wait.note_teardown(&self.instances.target().app.id, cx);
+            self.gang_wait.note_teardown(&self.instances.target().app.id, round);
         } else if let Some(attempt) = self.record.attempt.take() {
-            let sequel = attempt.conclude(job, &mut self.record.runs, &mut self.instances, cx);
+            let sequel = attempt.conclude(
+                job,
+                &mut self.record.runs,
+                &mut self.instances,
+                round,
+                cluster,
+                volumes,
+            );
             let app = &self.instances.target().app;
             match sequel {
                 Sequel::Nothing => {
                     self.releases.unbind_run(|_| false);
                     self.gang_wait = GangWait::default();
                 }
-                Sequel::Retry => self.gang_wait.pause_after_failure(app, cx),
-                Sequel::Restart => self.gang_wait.pause_briefly(&app.id, cx),
+                Sequel::Retry => self.gang_wait.pause_after_failure(app, round),
+                Sequel::Restart => self.gang_wait.pause_briefly(&app.id, round),
             }
-            self.save(cx);
+            self.save(&mut round.store);
         }
     }
 
     /// Keeps the command of `mezzo app run` from being repeated, and schedules the job's removal.
-    fn advance_one_off(&mut self, one_off: OneOff, cx: &mut Context) {
+    fn advance_one_off(
+        &mut self,
+        one_off: OneOff,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &mut Volumes,
+    ) {
         let may_have_run =
             |old: &Instance| old.is_idle() && old.task.state != TaskState::TaskDropped;
         if self.instances().any(may_have_run) {
-            self.record.runs.stop(&mut self.instances, Stop::Retire, cx);
-            self.save(cx);
+            self.record.runs.stop(&mut self.instances, Stop::Retire, round, cluster, volumes);
+            self.save(&mut round.store);
         }
 
         let timer = Timer::OneOff(self.id().clone());
         if !one_off.detach {
-            cx.ensure_timer(timer, RunCommand::CLIENT_TIMEOUT);
+            round.ensure_timer(timer, RunCommand::CLIENT_TIMEOUT);
         } else if self.runs().iter().all(|run| run.state != RunState::Active) {
-            cx.ensure_timer(timer, DETACHED_RETENTION);
+            round.ensure_timer(timer, DETACHED_RETENTION);
         } else {
-            cx.set_timer(timer, None);
+            round.set_timer(timer, None);
         }
     }
 
     /// Lets the time until the removal of a one-off job begin again.
-    pub fn keep_alive(&self, cx: &mut Context) {
-        cx.set_timer(Timer::OneOff(self.id().clone()), None);
+    pub fn keep_alive(&self, round: &mut Round) {
+        round.set_timer(Timer::OneOff(self.id().clone()), None);
     }
 
     /// Takes the digests that the newest release has got from its first task.
-    pub fn set_digests(&mut self, pinned: &App, cx: &mut Context) {
+    pub fn set_digests(&mut self, pinned: &App, round: &mut Round, peerings: &mut Peerings) {
         self.releases.set_digests(pinned);
-        self.update_target(cx);
+        self.update_target(round, peerings);
     }
 
-    pub fn pulled(&mut self, pull: &Pull, result: Result<(), String>, cx: &mut Context) {
-        self.search.pulls.end(pull, result, cx);
+    pub fn pulled(&mut self, pull: &Pull, result: Result<(), String>, round: &mut Round) {
+        self.search.pulls.end(pull, result, round);
     }
 
     pub fn launch_checked(
         &mut self,
         check: &LaunchCheck,
         refusal: Option<String>,
-        cx: &mut Context,
+        round: &mut Round,
     ) {
-        self.search.checks.answer(check, refusal, cx);
+        self.search.checks.answer(check, refusal, round);
     }
 
     /// Returns whether the instances have reached the definition, or those of a removed app have
@@ -715,7 +816,7 @@ impl Workload {
     }
 
     /// Measures the time for which the release whose turn it is has waited for an offer.
-    fn time_stand_ins(&self, cx: &mut Context) {
+    fn time_stand_ins(&self, round: &mut Round) {
         let target = self.instances.target();
         if target.stand_in.is_none() {
             return;
@@ -730,27 +831,34 @@ impl Workload {
             && target.stage == RolloutStage::Rolling
             && self.instances.count(Mark::Placed) == 0
         {
-            cx.ensure_timer(Timer::App(self.id().clone(), AppTimer::StandIn), STAND_IN_DELAY);
+            round.ensure_timer(Timer::App(self.id().clone(), AppTimer::StandIn), STAND_IN_DELAY);
         } else {
-            self.set_timer(AppTimer::StandIn, None, cx);
+            self.set_timer(AppTimer::StandIn, None, round);
         }
     }
 
-    fn restart_stand_in_delay(&mut self, cx: &mut Context) {
+    fn restart_stand_in_delay(&mut self, round: &mut Round) {
         self.is_stuck = false;
-        self.set_timer(AppTimer::StandIn, None, cx);
+        self.set_timer(AppTimer::StandIn, None, round);
     }
 
-    pub fn handle_timer(&mut self, timer: AppTimer, cx: &mut Context) {
+    pub fn handle_timer(
+        &mut self,
+        timer: AppTimer,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &mut Volumes,
+        images: ImageView,
+    ) {
         match timer {
-            AppTimer::Rebalance => self.handle_rebalance_timeout(cx),
+            AppTimer::Rebalance => self.handle_rebalance_timeout(round, cluster, volumes),
             AppTimer::Pull => {
                 self.search.pulls.forget_failures();
-                cx.wakeups.add_role(&self.app().role);
+                round.wakeups.add_role(&self.app().role);
             }
             AppTimer::LaunchCheck => {
                 self.search.checks.expire_refusals();
-                cx.wakeups.add_role(&self.app().role);
+                round.wakeups.add_role(&self.app().role);
             }
             AppTimer::Gang => self.gang_wait.resume(),
             AppTimer::Baseline | AppTimer::Verdict => {
@@ -758,14 +866,14 @@ impl Workload {
                     check.handle_timer(timer);
                 }
             }
-            _ if self.is_frozen(cx) => {}
+            _ if self.is_frozen(&round.config, &cluster.engine) => {}
             AppTimer::Backoff => {}
             // The releases take turns while neither can start.
             AppTimer::StandIn => self.is_stuck = !self.is_stuck,
             AppTimer::Resize => {
                 if self.resize.take_if(|attempt| attempt.awaits_agents()).is_some() {
-                    self.update_target(cx);
-                    self.restart_deadline(cx);
+                    self.update_target(round, &mut cluster.peerings);
+                    self.restart_deadline(round);
                 }
             }
             AppTimer::ProgressDeadline => {
@@ -773,10 +881,10 @@ impl Workload {
                 // the build of its image, a verdict, or the end of old tasks.
                 let is_excused = self.awaits_promotion()
                     || !self.releases.conditions.after.is_empty()
-                    || !cx.is_subscribed()
+                    || !cluster.engine.is_subscribed()
                     || self.awaits_silent_agents()
-                    || cx.volumes.locks_out(self.app())
-                    || !cx.images.view().knows_all(self.app())
+                    || volumes.locks_out(self.app())
+                    || !images.knows_all(self.app())
                     || self.resize.as_ref().is_some_and(resize::ResizeAttempt::awaits_agents)
                     || self.record.response_check.as_ref().is_some_and(ResponseCheck::is_awaited)
                     || self.instances.counts().unconfirmed > 0
@@ -784,23 +892,29 @@ impl Workload {
                         >= self.capacity().desired.max(self.instances.target().count.min(1));
                 match &mut self.watch {
                     Some(watch) if !is_excused => watch.is_overdue = true,
-                    _ => self.restart_deadline(cx),
+                    _ => self.restart_deadline(round),
                 }
             }
             AppTimer::Schedule => {
                 if let Some(job) = &self.app().clone().mezzo.job
-                    && self.record.runs.follow_schedule(job, &mut self.instances, cx)
+                    && self.record.runs.follow_schedule(
+                        job,
+                        &mut self.instances,
+                        round,
+                        cluster,
+                        volumes,
+                    )
                 {
-                    self.save(cx);
+                    self.save(&mut round.store);
                 }
-                self.set_schedule_timer(cx);
+                self.set_schedule_timer(round);
             }
         }
     }
 
     /// Returns whether the scheduler must neither start nor stop instances by its own decision.
-    fn is_frozen(&self, cx: &Context) -> bool {
-        cx.engine.holds.contains(self.id()) || cx.config.no_launches
+    fn is_frozen(&self, config: &Config, engine: &InstanceEngine) -> bool {
+        engine.holds.contains(self.id()) || config.no_launches
     }
 
     fn capacity(&self) -> Capacity {
@@ -834,53 +948,54 @@ impl Workload {
         self.record.removed || (self.watch.is_some() && is_unfinished && !is_waiting)
     }
 
-    fn releases_changed(&mut self, cx: &mut Context) {
-        self.update_target(cx);
+    fn releases_changed(&mut self, round: &mut Round, peerings: &mut Peerings) {
+        self.update_target(round, peerings);
         self.may_have_excluded_agents = true;
-        self.watch(self.watch.is_some(), cx);
-        self.save(cx);
+        self.watch(self.watch.is_some(), round);
+        self.save(&mut round.store);
     }
 
     /// Stores the releases. Visits the instances only if another release now stands in.
-    fn review_stand_in(&mut self, cx: &mut Context) {
+    fn review_stand_in(&mut self, round: &mut Round, peerings: &mut Peerings) {
         let known = self.instances.target().stand_in.as_deref().map(App::config_version);
         if known != self.releases.stand_in().map(|release| release.config_version()) {
-            self.update_target(cx);
+            self.update_target(round, peerings);
         }
-        self.save(cx);
+        self.save(&mut round.store);
     }
 
     /// Derives the target from the releases.
-    pub fn update_target(&mut self, cx: &mut Context) {
+    pub fn update_target(&mut self, round: &mut Round, peerings: &mut Peerings) {
         let count = self.autoscaled_count().unwrap_or(self.releases.newest().instances);
         let target = Target::new(&self.releases, count, self.resize.is_some());
         self.instances.set_target(target, self.releases.is_update());
         if !self.record.removed {
-            cx.peerings.define(self.releases.newest());
+            peerings.define(self.releases.newest());
         }
-        self.set_schedule_timer(cx);
+        self.set_schedule_timer(round);
     }
 
-    pub fn restart_deadline(&self, cx: &mut Context) {
+    pub fn restart_deadline(&self, round: &mut Round) {
         let deadline = if self.watch.is_some() { self.app().mezzo.progress_deadline } else { None };
         let delay = deadline.map(|deadline| deadline.0).filter(|delay| !delay.is_zero());
-        self.set_timer(AppTimer::ProgressDeadline, delay, cx);
+        self.set_timer(AppTimer::ProgressDeadline, delay, round);
     }
 
-    fn set_schedule_timer(&mut self, cx: &mut Context) {
+    fn set_schedule_timer(&mut self, round: &mut Round) {
         if let Some(job) = &self.instances.target().app.mezzo.job {
-            self.record.runs.correct_clock_jump(job, cx.time());
+            self.record.runs.correct_clock_jump(job, round.time());
         }
-        let delay = self.record.runs.due().map(|due| due.since(cx.time()).min(SCHEDULE_WAIT_MAX));
-        self.set_timer(AppTimer::Schedule, delay, cx);
+        let delay =
+            self.record.runs.due().map(|due| due.since(round.time()).min(SCHEDULE_WAIT_MAX));
+        self.set_timer(AppTimer::Schedule, delay, round);
     }
 
-    fn set_timer(&self, timer: AppTimer, delay: Option<Duration>, cx: &mut Context) {
-        cx.set_timer(Timer::App(self.id().clone(), timer), delay);
+    fn set_timer(&self, timer: AppTimer, delay: Option<Duration>, round: &mut Round) {
+        round.set_timer(Timer::App(self.id().clone(), timer), delay);
     }
 
-    fn save(&mut self, cx: &mut Context) {
+    fn save(&mut self, store: &mut Store) {
         self.record.releases = self.releases.record();
-        cx.store.put(Table::Workloads, self.id(), &self.record);
+        store.put(Table::Workloads, self.id(), &self.record);
     }
 }

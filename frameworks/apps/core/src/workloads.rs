@@ -4,10 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use mezzo_apps_model::{App, PathId, Timestamp};
+use mezzo_apps_volumes::Volumes;
 
 use crate::catalog::{VersionCache, holders, within};
-use crate::context::Context;
+use crate::cluster::Cluster;
 use crate::instance::InstanceRecord;
+use crate::peerings::Peerings;
+use crate::round::Round;
 use crate::store::{Snapshot, Table};
 use crate::workload::Workload;
 use crate::{Error, Event, Goal, Instance, InstanceId, Transition};
@@ -26,7 +29,9 @@ impl Workloads {
     pub fn restore(
         snapshot: &mut Snapshot,
         versions: &mut VersionCache,
-        cx: &mut Context,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &mut Volumes,
     ) -> Workloads {
         let mut workloads = Workloads::default();
         snapshot.load(Table::Workloads, |record| {
@@ -39,13 +44,13 @@ impl Workloads {
 
         snapshot.load(Table::Instances, |record: InstanceRecord| {
             let instance = record.restore(versions)?;
-            workloads.get_or_create(&instance.app).restore_instance(instance, cx);
+            workloads.get_or_create(&instance.app).restore_instance(instance, cluster, volumes);
             Ok(())
         });
 
-        cx.volumes.detach_unknown(|id| workloads.instance(id).is_some());
+        volumes.detach_unknown(|id| workloads.instance(id).is_some());
         for workload in workloads.by_app.values_mut() {
-            workload.update_target(cx);
+            workload.update_target(round, &mut cluster.peerings);
         }
         workloads
     }
@@ -109,18 +114,34 @@ impl Workloads {
     }
 
     /// Puts a stored definition into effect. Repeating this changes nothing.
-    pub fn define(&mut self, app: &Arc<App>, transition: &Transition, cx: &mut Context) {
+    pub fn define(
+        &mut self,
+        app: &Arc<App>,
+        transition: &Transition,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &mut Volumes,
+    ) {
         self.get_or_create(app);
-        self.change_conditions(&app.id, |workload| workload.define(app, transition, cx));
+        self.change_conditions(&app.id, |workload| {
+            workload.define(app, transition, round, cluster, volumes)
+        });
     }
 
     /// Stops all instances of an app for good. `goal` decides the fate of their volumes.
-    pub fn remove(&mut self, id: &PathId, goal: Goal, cx: &mut Context) {
-        self.change_conditions(id, |workload| workload.remove(goal, cx));
+    pub fn remove(
+        &mut self,
+        id: &PathId,
+        goal: Goal,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &mut Volumes,
+    ) {
+        self.change_conditions(id, |workload| workload.remove(goal, round, cluster, volumes));
     }
 
-    pub fn promote(&mut self, id: &PathId, cx: &mut Context) {
-        self.change_conditions(id, |workload| workload.promote(cx));
+    pub fn promote(&mut self, id: &PathId, round: &mut Round, peerings: &mut Peerings) {
+        self.change_conditions(id, |workload| workload.promote(round, peerings));
     }
 
     fn change_conditions(&mut self, id: &PathId, change: impl FnOnce(&mut Workload)) {
@@ -144,19 +165,21 @@ impl Workloads {
     }
 
     /// Continues with the apps that wait for an app that is now complete.
-    pub fn notify_dependents(&mut self, id: &PathId, cx: &mut Context) {
+    pub fn notify_dependents(&mut self, id: &PathId, round: &mut Round, peerings: &mut Peerings) {
         for dependent in Vec::from_iter(holders(&self.dependents, id.clone()).cloned()) {
             let awaited =
                 self.get(&dependent).and_then(|app| app.releases().conditions.after.get(id));
             if awaited.is_some_and(|release| self.fulfils(id, *release)) {
-                self.change(&dependent, |workload| workload.dependency_deployed(id, cx));
+                self.change(&dependent, |workload| {
+                    workload.dependency_deployed(id, round, peerings)
+                });
                 self.dependents.remove(&(id.clone(), dependent));
             }
         }
     }
 
     /// Continues with the apps that wait only for the start of an app, if that app has started.
-    pub fn notify_of_start(&mut self, id: &PathId, cx: &mut Context) {
+    pub fn notify_of_start(&mut self, id: &PathId, round: &mut Round, peerings: &mut Peerings) {
         for dependent in Vec::from_iter(holders(&self.dependents, id.clone()).cloned()) {
             let (Some(waiting), Some(awaited)) = (self.get(&dependent), self.get(id)) else {
                 continue;
@@ -166,28 +189,37 @@ impl Workloads {
                 && release.is_some_and(|release| awaited.releases().continues(release))
                 && awaited.has_started()
             {
-                self.change(&dependent, |workload| workload.dependency_deployed(id, cx));
+                self.change(&dependent, |workload| {
+                    workload.dependency_deployed(id, round, peerings)
+                });
                 self.dependents.remove(&(id.clone(), dependent));
             }
         }
     }
 
     /// Continues with the rollbacks that wait for a failed app, which may need their old releases.
-    pub fn continue_rollbacks_after(&mut self, id: &PathId, cx: &mut Context) {
+    pub fn continue_rollbacks_after(
+        &mut self,
+        id: &PathId,
+        round: &mut Round,
+        peerings: &mut Peerings,
+    ) {
         for waiting in Vec::from_iter(holders(&self.dependents, id.clone()).cloned()) {
             if self.get(&waiting).is_some_and(|app| app.releases().is_rollback()) {
-                self.change_conditions(&waiting, |workload| workload.dependency_deployed(id, cx));
+                self.change_conditions(&waiting, |workload| {
+                    workload.dependency_deployed(id, round, peerings)
+                });
             }
         }
     }
 
     /// Returns the next changed app. Drops its workload if that has ended.
-    pub fn pop_changed(&mut self, cx: &mut Context) -> Option<PathId> {
+    pub fn pop_changed(&mut self, round: &mut Round) -> Option<PathId> {
         let id = self.changed.pop_first()?;
         if self.get(&id).is_some_and(Workload::has_ended) {
             self.by_app.remove(&id);
-            cx.store.delete(Table::Workloads, &id);
-            cx.emit(Event::AppTerminated(id.clone()));
+            round.store.delete(Table::Workloads, &id);
+            round.emit(Event::AppTerminated(id.clone()));
         }
         Some(id)
     }

@@ -14,8 +14,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{Address, Catalog, Claim};
 use crate::Plan;
-use crate::context::Context;
-use crate::store::{Snapshot, Table};
+use crate::round::Round;
+use crate::store::{Snapshot, Store, Table};
 use crate::workload::Awaited;
 
 type Addresses = BTreeMap<PathId, Vec<Address>>;
@@ -123,7 +123,7 @@ impl Catalog {
     }
 
     /// Begins the handover of a stored plan, and merges the open handovers that the plan touches.
-    pub(super) fn begin_handover(&mut self, plan: &Plan, before: &Addresses, cx: &mut Context) {
+    pub(super) fn begin_handover(&mut self, plan: &Plan, before: &Addresses, round: &mut Round) {
         let mut new = self.changed_addresses(plan, before);
         let names = BTreeSet::from_iter(new.withheld.values().flatten().map(Address::name));
         let removed = plan.apps.keys().filter(|id| self.app(id).is_none());
@@ -138,7 +138,7 @@ impl Catalog {
             open.apps().any(|id| changed.contains(id))
                 || open.kept.values().flatten().any(|kept| names.contains(&kept.name()))
         };
-        for mut open in self.take_handovers(is_touched, cx) {
+        for mut open in self.take_handovers(is_touched, round) {
             // The return of a kept address, or the removal of a withheld address, changes nothing
             // for clients.
             retain(&mut new.withheld, |id, address| !contains(&open.kept, id, address));
@@ -163,7 +163,7 @@ impl Catalog {
 
         retain(&mut new.kept, |id, _| self.app(id).is_some());
         self.serve_unused_addresses(&mut new);
-        self.put_handover(new, cx);
+        self.put_handover(new, &mut round.store);
     }
 
     /// Returns a handover with all addresses that a plan removes or adds.
@@ -213,34 +213,34 @@ impl Catalog {
         &mut self,
         id: &PathId,
         fulfils: impl Fn(Option<Timestamp>) -> bool,
-        cx: &mut Context,
+        round: &mut Round,
     ) {
         let is_waiting =
             |open: &Handover| open.until.get(id).is_some_and(|release| fulfils(*release));
-        for mut open in self.take_handovers(is_waiting, cx) {
+        for mut open in self.take_handovers(is_waiting, round) {
             open.until.remove(id);
-            self.put_handover(open, cx);
+            self.put_handover(open, &mut round.store);
         }
-        self.update_ledger(cx);
+        self.update_ledger(round);
     }
 
     /// Lets an app, and the other apps of its handover, serve the addresses that they define.
-    pub(crate) fn end_handover(&mut self, id: &PathId, cx: &mut Context) {
-        self.take_handovers(|open| open.apps().any(|app| app == id), cx);
-        self.update_ledger(cx);
+    pub(crate) fn end_handover(&mut self, id: &PathId, round: &mut Round) {
+        self.take_handovers(|open| open.apps().any(|app| app == id), round);
+        self.update_ledger(round);
     }
 
     fn take_handovers(
         &mut self,
         matches: impl Fn(&Handover) -> bool,
-        cx: &mut Context,
+        round: &mut Round,
     ) -> Vec<Handover> {
         let taken = Vec::from_iter(self.handovers.0.extract_if(.., |open| matches(open)));
         for open in &taken {
             if let Some(name) = open.apps().next() {
-                cx.store.delete(Table::Handovers, name);
+                round.store.delete(Table::Handovers, name);
             }
-            cx.changed_endpoints.extend(open.apps().cloned());
+            round.changed_endpoints.extend(open.apps().cloned());
             let routes = open.kept.values().flatten().filter_map(Address::route);
             self.routes.changed_claims.extend(routes.map(Claim::of));
         }
@@ -248,10 +248,10 @@ impl Catalog {
     }
 
     /// Stores a handover, unless it is over.
-    fn put_handover(&mut self, handover: Handover, cx: &mut Context) {
+    fn put_handover(&mut self, handover: Handover, store: &mut Store) {
         let Some(name) = handover.apps().next() else { return };
         if !handover.until.is_empty() {
-            cx.store.put(Table::Handovers, name, &handover);
+            store.put(Table::Handovers, name, &handover);
             self.handovers.0.push(handover);
         }
     }

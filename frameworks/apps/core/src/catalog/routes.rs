@@ -26,7 +26,7 @@ pub(crate) use self::switches::covers;
 use super::Address;
 use super::claims::holders;
 use super::{Catalog, within};
-use crate::context::Context;
+use crate::round::Round;
 use crate::store::{Snapshot, Store, Table};
 use crate::{Config, Plan};
 
@@ -86,12 +86,12 @@ impl Routes {
         has_changed
     }
 
-    pub fn configure(&mut self, settings: RouterSettings, cx: &mut Context) {
-        cx.store.put(Table::Router, "settings", &settings);
+    pub fn configure(&mut self, settings: RouterSettings, round: &mut Round) {
+        round.store.put(Table::Router, "settings", &settings);
         self.ledger.set_allowed_ports(&settings.tcp_ports);
         self.settings = settings;
         let ports = self.claims.iter().filter(|(claim, _)| matches!(claim, Claim::Port(_)));
-        cx.changed_endpoints.extend(ports.map(|(_, app)| app.clone()));
+        round.changed_endpoints.extend(ports.map(|(_, app)| app.clone()));
     }
 
     pub fn check_port(&self, route: &Route) -> Result<(), RouteError> {
@@ -248,10 +248,10 @@ impl Catalog {
 
     /// Reads the ledger and the decisions about labels. Deletes the decisions that a leader with
     /// another group has made obsolete.
-    pub(crate) fn restore_routes(&mut self, snapshot: &mut Snapshot, cx: &mut Context) {
-        let is_new_group = self.routes.restore_group(snapshot, &mut cx.store);
-        self.routes.switches.restore(&self.apps, snapshot, &mut cx.store);
-        self.routes.ledger.restore(snapshot, cx);
+    pub(crate) fn restore_routes(&mut self, snapshot: &mut Snapshot, round: &mut Round) {
+        let is_new_group = self.routes.restore_group(snapshot, &mut round.store);
+        self.routes.switches.restore(&self.apps, snapshot, &mut round.store);
+        self.routes.ledger.restore(snapshot, round);
         for (id, app) in &self.apps {
             self.routes.set(id, Some(app), None);
             if !self.label_routes(app).routes.is_empty() {
@@ -274,7 +274,7 @@ impl Catalog {
                         self.routes.set(&app.id, Some(app), Some(record));
                     }
                 }
-                _ => cx.store.delete(Table::Labels, &record.app),
+                _ => round.store.delete(Table::Labels, &record.app),
             }
         }
 
@@ -282,33 +282,33 @@ impl Catalog {
         // definition.
         let Routes { ledger, changed_claims, .. } = &mut self.routes;
         changed_claims.extend(ledger.iter().map(|owner| owner.claim.clone()));
-        self.update_ledger(cx);
+        self.update_ledger(round);
     }
 
     /// Enters the changed routes in the ledger. Their definitions must be stored.
-    pub(super) fn update_ledger(&mut self, cx: &mut Context) {
+    pub(super) fn update_ledger(&mut self, round: &mut Round) {
         for claim in std::mem::take(&mut self.routes.changed_claims) {
             let users = self.routes.holders(claim.clone()).chain(self.handovers.keepers(&claim));
             let users = users.filter_map(|id| self.apps.get(id));
             let users = Vec::from_iter(users.map(Arc::as_ref));
             let may_return = |role: &str| self.domains.foreign_assignment(&claim, role).is_none();
-            self.routes.ledger.update(&claim, &users, may_return, cx);
+            self.routes.ledger.update(&claim, &users, may_return, round);
         }
     }
 
     /// Refuses the accepted labels that ask for `claim`, until they are reviewed again.
-    pub(crate) fn withdraw_labels(&mut self, claim: &Claim, cx: &mut Context) {
+    pub(crate) fn withdraw_labels(&mut self, claim: &Claim, round: &mut Round) {
         for app in Vec::from_iter(self.apps_with_claim(claim).cloned()) {
             let Some(mut record) = self.routes.labels.remove(&app.id) else { continue };
             for route in record.accepted.extract_if(.., |route| Claim::of(route) == *claim) {
                 record.refused.push((route, RouteError::Freed.to_string()));
             }
 
-            cx.store.put(Table::Labels, &app.id, &record);
-            cx.changed_endpoints.insert(app.id.clone());
+            round.store.put(Table::Labels, &app.id, &record);
+            round.changed_endpoints.insert(app.id.clone());
             self.routes.set(&app.id, Some(&app), Some(record));
         }
-        self.update_ledger(cx);
+        self.update_ledger(round);
     }
 
     /// Returns whether another app has the port of a route, or another group has its host.
@@ -318,13 +318,13 @@ impl Catalog {
     }
 
     /// Accepts the routes of a plan whose definitions are not stored yet.
-    pub(super) fn commit_routes(&mut self, plan: &Plan, cx: &mut Context) {
-        self.decide(&plan.new_apps(), cx);
+    pub(super) fn commit_routes(&mut self, plan: &Plan, round: &mut Round) {
+        self.decide(&plan.new_apps(), round);
     }
 
     /// Reviews the refused labels in the groups of a stored plan again, because the plan may have
     /// ended their conflicts.
-    pub(super) fn retry_labels(&mut self, plan: &Plan, cx: &mut Context) {
+    pub(super) fn retry_labels(&mut self, plan: &Plan, round: &mut Round) {
         let mut ids = BTreeSet::new();
         for group in BTreeSet::from_iter(plan.apps.keys().filter_map(PathId::parent)) {
             let refused = within(&self.routes.labels, &group).filter(|record| {
@@ -332,23 +332,23 @@ impl Catalog {
             });
             ids.extend(refused.map(|record| record.app.clone()));
         }
-        self.decide_stored(&ids, cx);
+        self.decide_stored(&ids, round);
     }
 
-    pub(crate) fn decide_labels(&mut self, cx: &mut Context) {
+    pub(crate) fn decide_labels(&mut self, round: &mut Round) {
         let ids = std::mem::take(&mut self.routes.undecided);
-        self.decide_stored(&ids, cx);
+        self.decide_stored(&ids, round);
     }
 
-    fn decide_stored(&mut self, ids: &BTreeSet<PathId>, cx: &mut Context) {
+    fn decide_stored(&mut self, ids: &BTreeSet<PathId>, round: &mut Round) {
         let apps = Vec::from_iter(ids.iter().filter_map(|id| self.app(id)).cloned());
-        self.decide(&apps.iter().map(|app| (&app.id, Some(&**app))).collect(), cx);
-        self.update_ledger(cx);
+        self.decide(&apps.iter().map(|app| (&app.id, Some(&**app))).collect(), round);
+        self.update_ledger(round);
     }
 
-    fn decide(&mut self, apps: &NewApps<'_>, cx: &mut Context) {
+    fn decide(&mut self, apps: &NewApps<'_>, round: &mut Round) {
         let verdicts = self.review_routes(apps);
-        let switching = self.routes.find_switching(cx.time(), &verdicts);
+        let switching = self.routes.find_switching(round.time(), &verdicts);
 
         let mut records = BTreeMap::new();
         let labeled = verdicts.into_iter().filter(|verdict| verdict.index.is_none());
@@ -369,17 +369,17 @@ impl Catalog {
         for (&id, &app) in apps {
             let record = records.remove(id);
             if record.as_ref() != self.routes.labels.get(id) {
-                cx.changed_endpoints.insert(id.clone());
+                round.changed_endpoints.insert(id.clone());
                 match &record {
-                    Some(record) => cx.store.put(Table::Labels, id, record),
-                    None => cx.store.delete(Table::Labels, id),
+                    Some(record) => round.store.put(Table::Labels, id, record),
+                    None => round.store.delete(Table::Labels, id),
                 }
             }
             self.routes.set(id, app, record);
 
             let keys = self.routes(id).iter().map(Route::key);
             let keys = keys.filter(|key| switching.contains(key)).collect();
-            self.routes.switches.set(id, app.map(|app| app.version), keys, &mut cx.store);
+            self.routes.switches.set(id, app.map(|app| app.version), keys, &mut round.store);
         }
     }
 }

@@ -7,9 +7,9 @@ use mezzo_apps_model::{App, PathId};
 use mezzo_journal::{Kind, Note, Subject, SubjectKind};
 
 use super::{failures, subject_of};
-use crate::context::Context;
 use crate::plan::ReleasePlan;
 use crate::projects::{Projects, ReleaseRecord};
+use crate::round::Round;
 use crate::{Catalog, Plan, Transition};
 
 /// Number of apps that the entry of a numbered release names.
@@ -17,7 +17,7 @@ const NAMED_APPS_MAX: usize = 8;
 
 /// Records a plan that has been committed: one entry for each numbered release, and one for each
 /// other app.
-pub(crate) fn record_plan(plan: &Plan, projects: &Projects, catalog: &Catalog, cx: &mut Context) {
+pub(crate) fn record_plan(plan: &Plan, projects: &Projects, catalog: &Catalog, round: &mut Round) {
     let by_scheduler = ReleasePlan::default();
     let request = plan.release.as_deref().unwrap_or(&by_scheduler);
     let message = request.message.as_ref().map(|text| format!(" ({text})")).unwrap_or_default();
@@ -33,7 +33,7 @@ pub(crate) fn record_plan(plan: &Plan, projects: &Projects, catalog: &Catalog, c
     for (id, transition) in &plan.apps {
         changes.extend(describe(transition, plan).map(|change| (id, change)));
         if transition.new.as_ref().is_some_and(|new| new.mezzo.job.is_none()) {
-            failures::end_for_job(id, "no longer a job", cx);
+            failures::end_for_job(id, "no longer a job", round);
         }
     }
     changes.extend(plan.pruned().map(|id| (id, (Kind::Change, "to be removed".to_owned()))));
@@ -55,24 +55,24 @@ pub(crate) fn record_plan(plan: &Plan, projects: &Projects, catalog: &Catalog, c
     }
 
     for note in notes {
-        cx.journal.record(cx.now, note.author(request.author.as_deref()));
+        round.journal.record(round.now, note.author(request.author.as_deref()));
     }
 }
 
 /// Records the success of the releases of a deployment that have no number.
-pub(crate) fn record_deployment(plan: &Plan, projects: &Projects, cx: &mut Context) {
+pub(crate) fn record_deployment(plan: &Plan, projects: &Projects, round: &mut Round) {
     for (id, transition) in plan.apps.iter().filter(|(_, transition)| transition.is_numbered()) {
         if let Some(app) = transition.new.as_ref().filter(|app| app.mezzo.job.is_none())
             && transition.restores.is_none()
             && projects.project_of(id).is_none()
         {
-            cx.journal.record(cx.now, Note::new(subject_of(app), Kind::Release, "deployed"));
+            round.journal.record(round.now, Note::new(subject_of(app), Kind::Release, "deployed"));
         }
     }
 }
 
 /// Records the end of a numbered release. A failure and a return have their own entries.
-pub(crate) fn record_outcome(record: &ReleaseRecord, catalog: &Catalog, cx: &mut Context) {
+pub(crate) fn record_outcome(record: &ReleaseRecord, catalog: &Catalog, round: &mut Round) {
     let outcome = match record.release.outcome {
         Outcome::Succeeded if record.is_partial() => "succeeded, but not all apps have returned",
         Outcome::Succeeded => "succeeded",
@@ -80,7 +80,7 @@ pub(crate) fn record_outcome(record: &ReleaseRecord, catalog: &Catalog, cx: &mut
         _ => return,
     };
     let summary = format!("release {} {outcome}", record.release.number);
-    cx.journal.record(cx.now, Note::new(project_of(record, catalog), Kind::Release, summary));
+    round.journal.record(round.now, Note::new(project_of(record, catalog), Kind::Release, summary));
 }
 
 fn release_note(
@@ -155,7 +155,7 @@ fn describe_settings(old: &App, new: &App) -> String {
 }
 
 /// Records the begin or the expiry of a gang's reservation, which keeps resources idle.
-pub(crate) fn record_reservation(gang: &App, summary: &str, cx: &mut Context) {
+pub(crate) fn record_reservation(gang: &App, summary: &str, round: &mut Round) {
     let note = Note::new(subject_of(gang), Kind::Change, summary);
-    cx.journal.record(cx.now, note.hint(format!("mezzo job explain {}", gang.id)));
+    round.journal.record(round.now, note.hint(format!("mezzo job explain {}", gang.id)));
 }

@@ -7,8 +7,8 @@ use mezzo_apps_volumes::VolumeTable;
 use mezzo_journal::{Kind, Note, Subject, SubjectKind};
 
 use super::subject_of;
-use crate::context::Context;
 use crate::deployments::Deployments;
+use crate::round::Round;
 use crate::workload::counted;
 use crate::{Catalog, Command, InstanceId, VolumeId};
 
@@ -93,23 +93,23 @@ impl Description {
     }
 
     /// Records that the command was carried out, and returns its apps.
-    pub fn record(self, author: Option<&str>, catalog: &Catalog, cx: &mut Context) -> Vec<PathId> {
+    pub fn record(self, author: Option<&str>, catalog: &Catalog, round: &mut Round) -> Vec<PathId> {
         let note = |subject, text: &str| Note::new(subject, Kind::Change, text).author(author);
         match self {
             Description::Routing(text) => {
-                cx.journal.record(cx.now, note(Subject::cluster("routing"), &text));
+                round.journal.record(round.now, note(Subject::cluster("routing"), &text));
                 Vec::new()
             }
             Description::Projects(notes) => {
                 for (subject, text) in notes {
-                    cx.journal.record(cx.now, note(subject, &text));
+                    round.journal.record(round.now, note(subject, &text));
                 }
                 Vec::new()
             }
             Description::Apps(texts) => {
                 for (id, text) in &texts {
-                    let subject = find_subject(id, catalog, &cx.config.default_role);
-                    cx.journal.record(cx.now, note(subject, text));
+                    let subject = find_subject(id, catalog, &round.config.default_role);
+                    round.journal.record(round.now, note(subject, text));
                 }
                 texts.into_keys().collect()
             }

@@ -2,11 +2,12 @@
 
 use mezzo_apps_model::PathId;
 use mezzo_apps_model::api::RunState;
-use mezzo_journal::{Health, Kind, Note, Outages};
+use mezzo_journal::{Health, Journal, Kind, Note, Outages};
 
 use super::subject_of;
-use crate::context::Context;
+use crate::cluster::InstanceEngine;
 use crate::projects::ReleaseRecord;
+use crate::round::Round;
 use crate::workload::{RunNews, Workload};
 
 /// A problem that an app can have beside its outage.
@@ -27,18 +28,18 @@ impl Problem {
         [prefix, id.as_str()].concat()
     }
 
-    fn is_open(self, id: &PathId, cx: &Context) -> bool {
-        cx.journal.open_problem(&self.key(id)).is_some()
+    fn is_open(self, id: &PathId, journal: &Journal) -> bool {
+        journal.open_problem(&self.key(id)).is_some()
     }
 
-    fn occur(self, id: &PathId, note: Note, cx: &mut Context) {
+    fn occur(self, id: &PathId, note: Note, round: &mut Round) {
         let key = self.key(id);
-        cx.journal.repeat(cx.now, &key);
-        cx.journal.begin(cx.now, &key, note);
+        round.journal.repeat(round.now, &key);
+        round.journal.begin(round.now, &key, note);
     }
 
-    fn end(self, id: &PathId, resolution: &str, cx: &mut Context) {
-        cx.journal.end(cx.now, &self.key(id), resolution);
+    fn end(self, id: &PathId, resolution: &str, round: &mut Round) {
+        round.journal.end(round.now, &self.key(id), resolution);
     }
 }
 
@@ -48,7 +49,8 @@ pub(crate) fn health_of(
     workload: &Workload,
     is_down: bool,
     is_deploying: bool,
-    cx: &Context,
+    journal: &Journal,
+    engine: &InstanceEngine,
 ) -> Health {
     let app = workload.app();
     // A user waits for a one-off command, and a release for its migration.
@@ -60,13 +62,17 @@ pub(crate) fn health_of(
         None if app.instances == 0 => Health::Excused("scaled to 0"),
         None if workload.is_sleeping() => Health::Excused("asleep"),
         None if workload.has_completed() => Health::Excused("completed"),
-        _ if !cx.is_subscribed() => Health::Unknown,
+        _ if !engine.is_subscribed() => Health::Unknown,
         Some(_) if workload.lacks_all_tasks() && !is_attended => {
             // A frequent job misses a run before the grace of its start is over.
-            if Problem::MissedRun.is_open(&app.id, cx) { Health::Unknown } else { Health::Starting }
+            if Problem::MissedRun.is_open(&app.id, journal) {
+                Health::Unknown
+            } else {
+                Health::Starting
+            }
         }
         Some(_) => Health::Excused("no run waits any longer"),
-        None if is_down => health_while_down(workload, is_deploying, cx),
+        None if is_down => health_while_down(workload, is_deploying, journal, engine),
         None if !workload.has_ready_instance() => Health::Starting,
         None if !workload.is_confirmed() => Health::Unknown,
         None if workload.has_full_strength() => Health::Up,
@@ -74,7 +80,12 @@ pub(crate) fn health_of(
     }
 }
 
-fn health_while_down(workload: &Workload, is_deploying: bool, cx: &Context) -> Health {
+fn health_while_down(
+    workload: &Workload,
+    is_deploying: bool,
+    journal: &Journal,
+    engine: &InstanceEngine,
+) -> Health {
     let app = workload.app();
     let releases = workload.releases();
 
@@ -82,27 +93,27 @@ fn health_while_down(workload: &Workload, is_deploying: bool, cx: &Context) -> H
     if releases.stable().is_none()
         && (!releases.conditions.after.is_empty()
             || (is_deploying && app.mezzo.progress_deadline.is_some_and(|time| !time.0.is_zero()))
-            || (!is_deploying && Problem::Release.is_open(&app.id, cx)))
+            || (!is_deploying && Problem::Release.is_open(&app.id, journal)))
     {
         return Health::Unknown;
     }
 
     let is_rolling = is_deploying && !releases.conditions.are_limiting();
-    if is_rolling || cx.engine.holds.contains(&app.id) { Health::Starting } else { Health::Down }
+    if is_rolling || engine.holds.contains(&app.id) { Health::Starting } else { Health::Down }
 }
 
 /// Counts the app's last failure as a crash of the instance `index`.
-pub(crate) fn report_crash(workload: &Workload, index: u32, cx: &mut Context) {
+pub(crate) fn report_crash(workload: &Workload, index: u32, round: &mut Round) {
     let id = workload.id();
     let members = workload.desired() as usize;
     let summary = format!("crashed{}", last_failure(workload));
     let note = Note::new(subject_of(workload.app()), Kind::Crash, summary)
         .hint(format!("mezzo app logs {id} --failed"));
-    cx.outages.crashed(cx.now, note, index.to_string(), members, &mut cx.journal);
+    round.outages.crashed(round.now, note, index.to_string(), members, &mut round.journal);
 }
 
 /// Begins or updates an outage. `state` is the app's explanation.
-pub(crate) fn report_outage(workload: &Workload, kind: Kind, state: &str, cx: &mut Context) {
+pub(crate) fn report_outage(workload: &Workload, kind: Kind, state: &str, round: &mut Round) {
     let id = workload.id();
     let subject = subject_of(workload.app());
     let note = if workload.app().mezzo.job.is_some() {
@@ -114,7 +125,7 @@ pub(crate) fn report_outage(workload: &Workload, kind: Kind, state: &str, cx: &m
     } else {
         Note::new(subject, kind, format!("down: {state}")).hint(format!("mezzo app explain {id}"))
     };
-    cx.outages.report(cx.now, note, &mut cx.journal);
+    round.outages.report(round.now, note, &mut round.journal);
 }
 
 /// Records that an app has failed its deployment, which may belong to a numbered release.
@@ -123,7 +134,7 @@ pub(crate) fn report_release(
     release: Option<&ReleaseRecord>,
     cause: &str,
     has_failed_task: bool,
-    cx: &mut Context,
+    round: &mut Round,
 ) {
     let id = workload.id();
     let name = release.map_or("deployment".to_owned(), |record| record.id().to_string());
@@ -139,16 +150,16 @@ pub(crate) fn report_release(
 
     // A release that is known to work fails because of the outage, which has been reported.
     let follows_outage =
-        workload.releases().is_proven() && Outages::is_open(id.as_str(), &cx.journal);
-    if follows_outage || Problem::Release.is_open(id, cx) {
-        cx.journal.record(cx.now, note);
+        workload.releases().is_proven() && Outages::is_open(id.as_str(), &round.journal);
+    if follows_outage || Problem::Release.is_open(id, &round.journal) {
+        round.journal.record(round.now, note);
     } else {
-        Problem::Release.occur(id, note, cx);
+        Problem::Release.occur(id, note, round);
     }
 }
 
 /// Ends the failed release of an app that has reached its definition.
-pub(crate) fn end_release(workload: &Workload, cx: &mut Context) {
+pub(crate) fn end_release(workload: &Workload, round: &mut Round) {
     let app = workload.app();
     let resolution = if workload.releases().is_rollback() {
         "the earlier release is back"
@@ -157,11 +168,11 @@ pub(crate) fn end_release(workload: &Workload, cx: &mut Context) {
     } else {
         "deployed"
     };
-    Problem::Release.end(&app.id, resolution, cx);
+    Problem::Release.end(&app.id, resolution, round);
 }
 
 /// Records the runs of a job that have ended or were missed since the last call.
-pub(crate) fn report_runs(job: &mut Workload, is_deploying: bool, cx: &mut Context) {
+pub(crate) fn report_runs(job: &mut Workload, is_deploying: bool, round: &mut Round) {
     let all_news = job.take_run_news();
     let app = job.app();
     let id = &app.id;
@@ -173,7 +184,7 @@ pub(crate) fn report_runs(job: &mut Workload, is_deploying: bool, cx: &mut Conte
     for news in all_news {
         match news {
             RunNews::Ended(number, RunState::Succeeded) => {
-                end_for_job(id, &format!("run {number} succeeded"), cx);
+                end_for_job(id, &format!("run {number} succeeded"), round);
             }
             RunNews::Ended(number, RunState::Failed) => {
                 let summary = format!("run {number} failed{}", last_failure(job));
@@ -181,34 +192,34 @@ pub(crate) fn report_runs(job: &mut Workload, is_deploying: bool, cx: &mut Conte
                     .hint(format!("mezzo job logs {id} --run {number}"));
 
                 // The failure of a migration is the problem of its release.
-                let has_release = is_deploying || Problem::Release.is_open(id, cx);
+                let has_release = is_deploying || Problem::Release.is_open(id, &round.journal);
                 if has_release && job.releases().conditions.needs_run {
-                    cx.journal.record(cx.now, note);
+                    round.journal.record(round.now, note);
                 } else {
-                    Problem::FailedRun.occur(id, note, cx);
+                    Problem::FailedRun.occur(id, note, round);
                 }
             }
-            RunNews::Missed(time, cause) if !Outages::is_open(id.as_str(), &cx.journal) => {
+            RunNews::Missed(time, cause) if !Outages::is_open(id.as_str(), &round.journal) => {
                 let summary = format!("the run at {time} was skipped, because {cause}");
                 let note = Note::new(subject_of(app), Kind::JobMissed, summary);
-                Problem::MissedRun.occur(id, note.hint(format!("mezzo job show {id}")), cx);
+                Problem::MissedRun.occur(id, note.hint(format!("mezzo job show {id}")), round);
             }
             RunNews::Ended(..) | RunNews::Missed(..) => {}
         }
     }
 }
 
-pub(super) fn end_for_job(id: &PathId, resolution: &str, cx: &mut Context) {
-    Problem::FailedRun.end(id, resolution, cx);
-    Problem::MissedRun.end(id, resolution, cx);
+pub(super) fn end_for_job(id: &PathId, resolution: &str, round: &mut Round) {
+    Problem::FailedRun.end(id, resolution, round);
+    Problem::MissedRun.end(id, resolution, round);
 }
 
 /// Ends all problems of an app that no longer exists.
-pub(crate) fn end_all(id: &PathId, cx: &mut Context) {
+pub(crate) fn end_all(id: &PathId, round: &mut Round) {
     let resolution = "removed";
-    end_for_job(id, resolution, cx);
-    Problem::Release.end(id, resolution, cx);
-    cx.outages.forget(cx.now, id.as_str(), resolution, &mut cx.journal);
+    end_for_job(id, resolution, round);
+    Problem::Release.end(id, resolution, round);
+    round.outages.forget(round.now, id.as_str(), resolution, &mut round.journal);
 }
 
 fn last_failure(workload: &Workload) -> String {

@@ -7,7 +7,7 @@ use mezzo_apps_model::backup::{DataSet, Operation, OperationKind};
 use mezzo_journal::{Kind, Note, Subject, SubjectKind};
 use mezzo_types::top_level_role;
 
-use crate::context::Context;
+use crate::round::Round;
 
 /// Records that a user has started or cancelled an operation.
 pub(crate) fn record_request(
@@ -15,10 +15,10 @@ pub(crate) fn record_request(
     set: &DataSet,
     verb: &str,
     author: Option<&str>,
-    cx: &mut Context,
+    round: &mut Round,
 ) {
     let note = Note::new(subject_of(set), Kind::Change, format!("{} {verb}", title(kind, set)));
-    cx.journal.record(cx.now, note.author(author));
+    round.journal.record(round.now, note.author(author));
 }
 
 /// Records the end of an operation. The successes of routine operations would push the other
@@ -27,7 +27,7 @@ pub(crate) fn record_end(
     operation: &Operation,
     is_routine: bool,
     author: Option<&str>,
-    cx: &mut Context,
+    round: &mut Round,
 ) {
     let Operation { kind, set, error, .. } = operation;
     let title = title(*kind, set);
@@ -39,13 +39,13 @@ pub(crate) fn record_end(
         (OperationKind::Check, None) => (Kind::Change, "backup storage set".to_owned()),
         (_, None) => (Kind::Plan, format!("{title} succeeded{}", details(operation))),
     };
-    cx.journal.record(cx.now, Note::new(subject_of(set), entry_kind, summary).author(author));
+    round.journal.record(round.now, Note::new(subject_of(set), entry_kind, summary).author(author));
 }
 
-pub(crate) fn record_removed_storage(role: &str, author: Option<&str>, cx: &mut Context) {
+pub(crate) fn record_removed_storage(role: &str, author: Option<&str>, round: &mut Round) {
     let set = DataSet { of_project: true, role: role.to_owned(), ..DataSet::default() };
     let note = Note::new(subject_of(&set), Kind::Change, "backup storage removed");
-    cx.journal.record(cx.now, note.author(author));
+    round.journal.record(round.now, note.author(author));
 }
 
 fn title(kind: OperationKind, set: &DataSet) -> String {

@@ -5,12 +5,12 @@ use mezzo_proto::v1::{TaskState, TaskStatus};
 
 use super::subject_of;
 use crate::Instance;
-use crate::context::Context;
+use crate::round::Round;
 
 const SIGKILL: i32 = 9;
 
 /// Records the end of a task that has outlasted its grace period.
-pub(crate) fn report_forced_stop(instance: &Instance, status: &TaskStatus, cx: &mut Context) {
+pub(crate) fn report_forced_stop(instance: &Instance, status: &TaskStatus, round: &mut Round) {
     let Some(end) = status.termination else { return };
     let was_forced =
         status.state() == TaskState::TaskKilled && end.signal() == SIGKILL && !end.oom();
@@ -23,5 +23,7 @@ pub(crate) fn report_forced_stop(instance: &Instance, status: &TaskStatus, cx: &
     let summary = "an instance got SIGKILL, because it did not end within its grace period";
     let command = if app.mezzo.job.is_some() { "job" } else { "app" };
     let hint = format!("mezzo {command} update {} --grace TIME", app.id);
-    cx.journal.record(cx.now, Note::new(subject_of(app), Kind::ForcedStop, summary).hint(hint));
+    round
+        .journal
+        .record(round.now, Note::new(subject_of(app), Kind::ForcedStop, summary).hint(hint));
 }

@@ -44,17 +44,21 @@ use sites::Sites;
 pub(crate) use waiters::WaitOrigin;
 use waiters::Waiters;
 
+use crate::agents::Agents;
+use crate::built_images::ImageView;
 use crate::chronicle::changes;
-use crate::context::Context;
+use crate::cluster::{Cluster, InstanceEngine};
 use crate::gangs::run_queue::RunQueue;
 use crate::offer::Offer;
+use crate::quota::QuotaReading;
 use crate::reservation_id::ReservationId;
+use crate::round::Round;
 use crate::store::{Snapshot, Table};
 use crate::timers::Timer;
 use crate::trial::{AppUsage, GangTrial, Places, WaiterTrial};
 use crate::workload::{PLACE_DEMANDS_MAX, Workload, counted};
 use crate::workloads::Workloads;
-use crate::{Listing, OfferStatistics, Quotas};
+use crate::{Config, Listing, OfferStatistics, Quotas};
 
 /// Interval of the surveys while a gang is overdue. The master does not tell frameworks about the
 /// agents that it does not offer.
@@ -98,24 +102,29 @@ pub(crate) struct GangReservation {
 }
 
 impl GangReservation {
-    pub fn restore(snapshot: &mut Snapshot, from_backup: bool, cx: &mut Context) -> Self {
+    pub fn restore(
+        snapshot: &mut Snapshot,
+        from_backup: bool,
+        round: &mut Round,
+        engine: &mut InstanceEngine,
+    ) -> Self {
         let mut reservation = GangReservation {
             restored: snapshot.read(Table::GangHolder).pop(),
-            sites: Sites::restore(snapshot, cx),
+            sites: Sites::restore(snapshot, engine),
             ..GangReservation::default()
         };
         // A backup lacks the reservations that were made after it.
         if from_backup || !reservation.sites.is_empty() {
-            reservation.doubt_sites(cx);
+            reservation.doubt_sites(round);
         }
         reservation
     }
 
     /// Ends the reservation of a gang that has started, or has lost its turn. Call this when the
     /// queue has all changes of an input.
-    pub fn review(&mut self, queue: &RunQueue, cx: &mut Context) {
+    pub fn review(&mut self, queue: &RunQueue, round: &mut Round, cluster: &mut Cluster) {
         if let Some(record) = self.restored.take() {
-            self.resume(record, queue, cx);
+            self.resume(record, queue, round, cluster);
         }
 
         let Some(holder) = &mut self.holder else { return };
@@ -124,30 +133,42 @@ impl GangReservation {
                 holder.app = app.clone();
                 holder.requested_at = requested_at;
             }
-            _ => self.end(cx),
+            _ => self.end(round, &mut cluster.agents),
         }
     }
 
-    fn resume(&mut self, record: HolderRecord, queue: &RunQueue, cx: &mut Context) {
+    fn resume(
+        &mut self,
+        record: HolderRecord,
+        queue: &RunQueue,
+        round: &mut Round,
+        cluster: &mut Cluster,
+    ) {
         let HolderRecord { job, role, since, places, may_reserve } = record;
         let Some((app, requested_at)) = queue.first(&role).filter(|(app, _)| app.id == job) else {
-            cx.store.delete(Table::GangHolder, RECORD);
+            round.store.delete(Table::GangHolder, RECORD);
             return;
         };
 
         let places = places.into_iter().map(|(agent, count)| (AgentId::from(agent), count));
-        self.begin(Holder::new(app.clone(), requested_at, since), cx);
-        self.set_places(places.collect(), may_reserve, cx);
+        self.begin(Holder::new(app.clone(), requested_at, since), round);
+        self.set_places(places.collect(), may_reserve, round, cluster);
     }
 
-    fn begin(&mut self, holder: Holder, cx: &mut Context) {
-        let left = cx.config.gang_reserve_for.saturating_sub(cx.time().since(holder.since));
-        cx.set_timer(Timer::GangReservation, Some(left));
-        self.deadline_ns = cx.now.plus(left);
+    fn begin(&mut self, holder: Holder, round: &mut Round) {
+        let left = round.config.gang_reserve_for.saturating_sub(round.time().since(holder.since));
+        round.set_timer(Timer::GangReservation, Some(left));
+        self.deadline_ns = round.now.plus(left);
         self.holder = Some(holder);
     }
 
-    fn set_places(&mut self, places: Places, may_reserve: bool, cx: &mut Context) {
+    fn set_places(
+        &mut self,
+        places: Places,
+        may_reserve: bool,
+        round: &mut Round,
+        cluster: &mut Cluster,
+    ) {
         let Some(holder) = &mut self.holder else { return };
         if holder.places == places && holder.may_reserve == may_reserve {
             return;
@@ -161,43 +182,45 @@ impl GangReservation {
             places: places.iter().map(|(agent, count)| (agent.to_string(), *count)).collect(),
             may_reserve,
         };
-        cx.store.put(Table::GangHolder, RECORD, &record);
+        round.store.put(Table::GangHolder, RECORD, &record);
         if may_reserve {
-            self.sites.add(role, places.keys().cloned(), cx);
+            self.sites.add(role, places.keys().cloned(), &mut round.store, &mut cluster.engine);
         }
 
-        cx.wakeups.add_role(role);
-        cx.agents.set_gang_places(places.keys().map(|agent| (agent.clone(), record.job.clone())));
-        cx.wakeups.all_waiting |= !holder.places.is_empty();
+        round.wakeups.add_role(role);
+        cluster
+            .agents
+            .set_gang_places(places.keys().map(|agent| (agent.clone(), record.job.clone())));
+        round.wakeups.all_waiting |= !holder.places.is_empty();
         holder.set_places(places);
         holder.may_reserve = may_reserve;
-        self.doubt_sites(cx);
+        self.doubt_sites(round);
     }
 
-    fn end(&mut self, cx: &mut Context) {
+    fn end(&mut self, round: &mut Round, agents: &mut Agents) {
         let Some(holder) = self.holder.take() else { return };
         self.waiters = Waiters::default();
         self.gives_way = false;
 
-        cx.store.delete(Table::GangHolder, RECORD);
-        cx.set_timer(Timer::GangReservation, None);
-        cx.agents.set_gang_places([]);
+        round.store.delete(Table::GangHolder, RECORD);
+        round.set_timer(Timer::GangReservation, None);
+        agents.set_gang_places([]);
         // The waiting jobs have declined the resources that were kept from them.
-        cx.wakeups.all_waiting = true;
-        cx.wakeups.add_role(&holder.app.role);
-        self.doubt_sites(cx);
+        round.wakeups.all_waiting = true;
+        round.wakeups.add_role(&holder.app.role);
+        self.doubt_sites(round);
 
-        let pause = self.pause(cx);
-        self.deadline_ns = cx.now.plus(pause);
-        cx.ensure_timer(Timer::GangSurvey, pause.max(SUCCESSION_DELAY));
+        let pause = self.pause(round);
+        self.deadline_ns = round.now.plus(pause);
+        round.ensure_timer(Timer::GangSurvey, pause.max(SUCCESSION_DELAY));
     }
 
     /// Returns the time without a holder that follows the current holder. It grows with the time
     /// that the holder has used, so that no succession of gangs locks the other jobs out.
-    fn pause(&self, cx: &Context) -> Duration {
-        let limit = cx.config.gang_reserve_for;
-        let used = limit.saturating_sub(self.time_left(cx.now));
-        cx.config.gang_reserve_after.mul_f64(used.div_duration_f64(limit).min(1.0))
+    fn pause(&self, round: &Round) -> Duration {
+        let limit = round.config.gang_reserve_for;
+        let used = limit.saturating_sub(self.time_left(round.now));
+        round.config.gang_reserve_after.mul_f64(used.div_duration_f64(limit).min(1.0))
     }
 
     fn time_left(&self, now: Now) -> Duration {
@@ -205,13 +228,13 @@ impl GangReservation {
     }
 
     /// Ends a reservation that has reached its time limit.
-    pub fn expire(&mut self, queue: &mut RunQueue, cx: &mut Context) {
+    pub fn expire(&mut self, queue: &mut RunQueue, round: &mut Round, agents: &mut Agents) {
         if let Some(holder) = &self.holder {
-            queue.note_expiry(cx.now, holder.job());
+            queue.note_expiry(round.now, holder.job());
             let summary = "has not started within the time limit of its reservation";
-            changes::record_reservation(&holder.app, summary, cx);
+            changes::record_reservation(&holder.app, summary, round);
         }
-        self.end(cx);
+        self.end(round, agents);
     }
 
     /// Keeps the room of a gang whose attempt ends. Call this after the queue has the change.
@@ -220,44 +243,44 @@ impl GangReservation {
         id: &PathId,
         job: Option<&Workload>,
         queue: &RunQueue,
-        cx: &mut Context,
+        round: &mut Round,
     ) {
         let had_room = self.retries.has_room(id);
-        self.retries.update(cx.now, id, job, queue);
-        cx.wakeups.all_waiting |= had_room && !self.retries.has_room(id);
+        self.retries.update(round.now, id, job, queue);
+        round.wakeups.all_waiting |= had_room && !self.retries.has_room(id);
     }
 
-    pub fn note_removed_agent(&mut self, agent: &AgentId, cx: &mut Context) {
+    pub fn note_removed_agent(&mut self, agent: &AgentId, round: &mut Round) {
         if self.sites.contains(agent) {
-            self.doubt_sites(cx);
+            self.doubt_sites(round);
         }
     }
 
-    fn doubt_sites(&mut self, cx: &mut Context) {
-        self.doubted_at_ns = Some(cx.now.mono_ns);
-        cx.ensure_timer(Timer::GangSurvey, SURVEY_INTERVAL);
+    fn doubt_sites(&mut self, round: &mut Round) {
+        self.doubted_at_ns = Some(round.now.mono_ns);
+        round.ensure_timer(Timer::GangSurvey, SURVEY_INTERVAL);
     }
 
     // Surveys
 
     /// Schedules a survey for the time at which a gang whose turn has come is overdue.
-    pub fn await_overdue(job: &PathId, queue: &RunQueue, cx: &mut Context) {
-        if let Some(wait) = queue.remaining_wait(cx.now, job, cx.config.gang_reserve_after) {
-            cx.ensure_timer(Timer::GangSurvey, wait);
+    pub fn await_overdue(job: &PathId, queue: &RunQueue, round: &mut Round) {
+        if let Some(wait) = queue.remaining_wait(round.now, job, round.config.gang_reserve_after) {
+            round.ensure_timer(Timer::GangSurvey, wait);
         }
     }
 
     /// Asks for the master's agents if a gang is overdue or the sites are in doubt, and schedules
     /// the next question.
-    pub fn ask_for_survey(&mut self, queue: &RunQueue, cx: &mut Context) {
-        let mut delay = queue.time_until_overdue(cx.now, cx.config.gang_reserve_after);
+    pub fn ask_for_survey(&mut self, queue: &RunQueue, round: &mut Round) {
+        let mut delay = queue.time_until_overdue(round.now, round.config.gang_reserve_after);
         if delay == Some(Duration::ZERO) || self.holder.is_some() || self.doubted_at_ns.is_some() {
-            cx.needs_listing = true;
+            round.readings.listing = true;
             self.is_survey_due = true;
-            let left = Some(self.time_left(cx.now)).filter(|left| !left.is_zero());
+            let left = Some(self.time_left(round.now)).filter(|left| !left.is_zero());
             delay = Some(left.map_or(SURVEY_INTERVAL, |left| left.min(SURVEY_INTERVAL)));
         }
-        cx.set_timer(Timer::GangSurvey, delay);
+        round.set_timer(Timer::GangSurvey, delay);
     }
 
     /// Tries the overdue gangs on the master's agents, and chooses the holder and its places.
@@ -266,15 +289,17 @@ impl GangReservation {
         listing: &Listing,
         queue: &mut RunQueue,
         workloads: &Workloads,
-        cx: &mut Context,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        images: ImageView,
     ) {
         if !std::mem::take(&mut self.is_survey_due) {
             return;
         }
-        self.verify_sites(listing, cx);
+        self.verify_sites(listing, round, cluster);
 
         let mut gangs = Vec::from_iter(self.holder.as_ref().map(|holder| holder.app.clone()));
-        let overdue = queue.overdue(cx.now, cx.config.gang_reserve_after).into_iter();
+        let overdue = queue.overdue(round.now, round.config.gang_reserve_after).into_iter();
         gangs.extend(overdue.filter(|app| self.holder_named(&app.id).is_none()).take(TRIALS_MAX));
         if gangs.is_empty() {
             return;
@@ -282,9 +307,11 @@ impl GangReservation {
 
         let apps = AppUsage::of(workloads);
         for gang in gangs {
-            let own = self.holders(cx.now).find(|holder| *holder.job() == gang.id);
+            let own = self.holders(round.now).find(|holder| *holder.job() == gang.id);
             let former = own.map(|holder| holder.places.clone());
-            let Some(trial) = GangTrial::new(&gang, listing, cx) else { continue };
+            let Some(trial) = GangTrial::new(&gang, listing, round, cluster, images) else {
+                continue;
+            };
             let may_evict = trial.may_evict(&apps);
             let outcome = trial.find_places(&apps, &former.unwrap_or_default());
 
@@ -296,10 +323,10 @@ impl GangReservation {
                 }
             }
 
-            queue.set_misfit(cx.now, &gang.id, outcome.as_ref().err().cloned());
-            self.review(queue, cx);
+            queue.set_misfit(round.now, &gang.id, outcome.as_ref().err().cloned());
+            self.review(queue, round, cluster);
             if let Ok(places) = outcome {
-                self.offer_turn(&gang, places, listing, queue, cx);
+                self.offer_turn(&gang, places, listing, queue, round, cluster);
             }
             if let Some(holder) = self.holder.as_mut().filter(|holder| *holder.job() == gang.id) {
                 holder.may_evict = may_evict;
@@ -314,33 +341,39 @@ impl GangReservation {
         places: Places,
         listing: &Listing,
         queue: &RunQueue,
-        cx: &mut Context,
+        round: &mut Round,
+        cluster: &mut Cluster,
     ) {
         let is_urgent = queue.is_urgent(&gang.id);
         let has_turn = match &self.holder {
             Some(holder) => is_urgent && !queue.is_urgent(holder.job()),
-            None => is_urgent || cx.now.reached(self.deadline_ns),
+            None => is_urgent || round.now.reached(self.deadline_ns),
         };
         if has_turn
             && let Some((first, requested_at)) = queue.first(&gang.role)
             && first.id == gang.id
         {
-            self.end(cx);
-            self.begin(Holder::new(gang.clone(), requested_at, cx.time()), cx);
+            self.end(round, &mut cluster.agents);
+            self.begin(Holder::new(gang.clone(), requested_at, round.time()), round);
             let agents = counted(places.len() as u32, "agent");
             let summary = format!("keeps the resources that become free on {agents} for its run");
-            changes::record_reservation(gang, &summary, cx);
+            changes::record_reservation(gang, &summary, round);
         }
 
         if self.holder_named(&gang.id).is_some() {
             // The master cannot give the reserved resources of an evicted task to another role.
             let is_preemptible = listing.quotas().is_preemptible(&gang.role);
-            self.set_places(places, gang.role != UNRESERVED_ROLE && !is_preemptible, cx);
+            self.set_places(
+                places,
+                gang.role != UNRESERVED_ROLE && !is_preemptible,
+                round,
+                cluster,
+            );
         }
     }
 
-    fn verify_sites(&mut self, listing: &Listing, cx: &mut Context) {
-        let is_due = |since_ns: u64| cx.now.since(since_ns) >= SETTLING_TIME;
+    fn verify_sites(&mut self, listing: &Listing, round: &mut Round, cluster: &mut Cluster) {
+        let is_due = |since_ns: u64| round.now.since(since_ns) >= SETTLING_TIME;
         if !self.doubted_at_ns.is_some_and(is_due) {
             return;
         }
@@ -349,12 +382,12 @@ impl GangReservation {
         let is_wanted = |role: &str, agent: &AgentId| {
             holder.is_some_and(|own| own.app.role == role && own.places.contains_key(agent))
         };
-        self.sites.replace(listing, is_wanted, cx);
+        self.sites.replace(listing, is_wanted, &mut round.store, &mut cluster.engine);
 
         // An agent that has not returned since a restore may still bring unknown reservations.
-        let awaits_agents = match cx.engine.search.recovery(cx.now) {
+        let awaits_agents = match cluster.engine.search.recovery(round.now) {
             Recovery::JustBegun => true,
-            Recovery::Ongoing => !cx.has_all_agents,
+            Recovery::Ongoing => !cluster.has_all_agents,
             Recovery::Over => false,
         };
         if !awaits_agents {
@@ -370,8 +403,14 @@ impl GangReservation {
     }
 
     /// Returns whether a waiting app or job takes precedence over the holder.
-    pub fn yields_to(&self, app: &App, offers: &OfferStatistics, cx: &Context) -> bool {
-        let quotas = cx.quotas.current(cx.now);
+    pub fn yields_to(
+        &self,
+        app: &App,
+        offers: &OfferStatistics,
+        now: Now,
+        quotas: &QuotaReading,
+    ) -> bool {
+        let quotas = quotas.current(now);
         self.holder.as_ref().is_some_and(|holder| holder.yields_to(app, offers, quotas))
     }
 
@@ -391,24 +430,29 @@ impl GangReservation {
     }
 
     /// Finds the waiting tasks that the reservation blocks.
-    pub fn judge_waiters(&mut self, listing: &Listing, cx: &Context) {
+    pub fn judge_waiters(&mut self, listing: &Listing, now: Now, cluster: &Cluster) {
         if self.may_reserve() {
-            self.waiters.judge(cx.now, WaiterTrial::new(listing, cx));
+            self.waiters.judge(now, WaiterTrial::new(listing, cluster));
         }
     }
 
     /// Decides whether the holder gives way to one of the scheduler's `waiting` tasks, to a
     /// service, or to a guarantee.
-    pub fn review_precedence(&mut self, waiting: Vec<(WaitOrigin, WaitingTask)>, cx: &mut Context) {
+    pub fn review_precedence(
+        &mut self,
+        waiting: Vec<(WaitOrigin, WaitingTask)>,
+        round: &mut Round,
+        quotas: &QuotaReading,
+    ) {
         let Some(holder) = self.holder.as_ref().filter(|holder| holder.may_reserve) else { return };
-        self.waiters.update(waiting, cx);
+        self.waiters.update(waiting, round);
 
-        let quotas = cx.quotas.current(cx.now).map(|quotas| self.relieve(cx.now, quotas));
-        let gives_way = (self.waiters.advance_turns(cx.now) && !is_on(Bug::GangYieldsToNothing))
+        let quotas = quotas.current(round.now).map(|quotas| self.relieve(round.now, quotas));
+        let gives_way = (self.waiters.advance_turns(round.now) && !is_on(Bug::GangYieldsToNothing))
             || quotas.is_some_and(|quotas| holder.competes_with_guarantees(&quotas));
         if gives_way != self.gives_way {
             self.gives_way = gives_way;
-            cx.wakeups.add_role(&holder.app.role);
+            round.wakeups.add_role(&holder.app.role);
         }
     }
 
@@ -416,9 +460,9 @@ impl GangReservation {
 
     /// Asks for whole places, if `job` is the holder. For the demand of a single task, the master
     /// stops evicting tasks and rescinding idle offers as soon as one task fits.
-    pub fn demands(&self, job: &Workload, cx: &Context) -> Vec<scheduler::Demand> {
+    pub fn demands(&self, job: &Workload, engine: &InstanceEngine) -> Vec<scheduler::Demand> {
         let Some(holder) = self.holder_named(job.id()) else { return Vec::new() };
-        let owner = cx.engine.labels(&ReservationId::Gang(holder.app.role.clone()));
+        let owner = engine.labels(&ReservationId::Gang(holder.app.role.clone()));
 
         let open = holder.places.iter().filter(|(agent, count)| job.offered_ranks(agent) < **count);
         let demands = open.take(PLACE_DEMANDS_MAX).filter_map(|(agent, _)| {
@@ -429,21 +473,33 @@ impl GangReservation {
     }
 
     /// Frees the offered reservations that the holder does not want. Call this before any launch.
-    pub fn free_surplus(&mut self, role: &str, offers: &mut [Offer], cx: &mut Context) {
+    pub fn free_surplus(
+        &mut self,
+        role: &str,
+        offers: &mut [Offer],
+        round: &mut Round,
+        engine: &InstanceEngine,
+    ) {
         for offer in offers {
             let mut kept = Quantities::new();
             if offer.has_gang_reservation() {
-                kept = self.shrink(role, offer, cx);
+                kept = self.shrink(role, offer, round, engine);
             }
             if let Some(holder) = self.holder.as_mut().filter(|holder| holder.app.role == role) {
-                holder.observe(cx.now, &offer.agent().id, kept);
+                holder.observe(round.now, &offer.agent().id, kept);
             }
         }
     }
 
     /// Returns the part of the offered reservation that stays.
-    fn shrink(&mut self, role: &str, offer: &mut Offer, cx: &mut Context) -> Quantities {
-        let reservation = reservation_of(role, cx);
+    fn shrink(
+        &mut self,
+        role: &str,
+        offer: &mut Offer,
+        round: &mut Round,
+        engine: &InstanceEngine,
+    ) -> Quantities {
+        let reservation = reservation_of(role, engine);
         let holder = self.reserving_holder(role);
         let mut kept = reservation.unused(offer.pool()).quantities();
         let mut surplus = kept.clone();
@@ -458,7 +514,7 @@ impl GangReservation {
         let nothing = Demand { role: role.to_owned(), ..Demand::default() };
         let demand = holder.map_or(nothing, |holder| holder.demand(&kept));
         offer.change_reservation(|pool| reservation.shrink(pool, &demand));
-        self.doubt_sites(cx);
+        self.doubt_sites(round);
         kept
     }
 
@@ -469,12 +525,12 @@ impl GangReservation {
         app: &App,
         statistics: &OfferStatistics,
         offers: &mut [Offer],
-        cx: &Context,
+        now: Now,
+        quotas: &QuotaReading,
     ) -> bool {
-        let quotas = cx.quotas.current(cx.now);
-        let holders = Vec::from_iter(self.holders_before(app, statistics, cx));
+        let holders = Vec::from_iter(self.holders_before(app, statistics, now, quotas));
         let shares_limit = |quotas| holders.iter().any(|own| own.shares_limit_with(app, quotas));
-        if quotas.is_some_and(shares_limit) {
+        if quotas.current(now).is_some_and(shares_limit) {
             return false;
         }
 
@@ -493,17 +549,24 @@ impl GangReservation {
     }
 
     /// Reserves the resources that the launches have left on the holder's agents.
-    pub fn enlarge(&self, role: &str, offers: &mut [Offer], workloads: &Workloads, cx: &Context) {
+    pub fn enlarge(
+        &self,
+        role: &str,
+        offers: &mut [Offer],
+        workloads: &Workloads,
+        now: Now,
+        engine: &InstanceEngine,
+    ) {
         let Some(holder) = self.reserving_holder(role) else { return };
         // The gang's commit may be on its way.
         if workloads.get(holder.job()).and_then(Workload::waiting_gang).is_none() {
             return;
         }
-        for retry in self.other_retries(cx.now) {
+        for retry in self.other_retries(now) {
             retry.hide(offers);
         }
 
-        let reservation = reservation_of(role, cx);
+        let reservation = reservation_of(role, engine);
         for offer in offers {
             if holder.places.contains_key(&offer.agent().id) && !offer.is_full() {
                 offer.change_reservation(|pool| holder.reserve(&reservation, pool));
@@ -534,15 +597,16 @@ impl GangReservation {
         &'a self,
         app: &'a App,
         offers: &'a OfferStatistics,
-        cx: &'a Context,
+        now: Now,
+        quotas: &'a QuotaReading,
     ) -> impl Iterator<Item = &'a Holder> {
-        let quotas = cx.quotas.current(cx.now);
+        let quotas = quotas.current(now);
         let is_preemptible = move |role| quotas.is_some_and(|quotas| quotas.is_preemptible(role));
-        let has_retry = self.retries.holders(cx.now).any(|retry| *retry.job() == app.id);
+        let has_retry = self.retries.holders(now).any(|retry| *retry.job() == app.id);
 
         // A retry takes only its own room, and an evicted gang must not keep that room.
         let holder = if has_retry { None } else { self.holder.as_ref() };
-        let retries = self.other_retries(cx.now);
+        let retries = self.other_retries(now);
         let retries = retries
             .filter(move |retry| is_preemptible(&app.role) || !is_preemptible(&retry.app.role));
         let others = holder.into_iter().chain(retries).filter(move |other| *other.job() != app.id);
@@ -557,11 +621,12 @@ impl GangReservation {
         job: &PathId,
         may_view: &dyn Fn(&PathId) -> bool,
         workloads: &Workloads,
-        cx: &Context,
+        config: &Config,
+        agents: &Agents,
     ) -> Option<String> {
         let holder = self.holder_named(job)?;
-        let agents = counted(holder.places.len() as u32, "agent");
-        let end = holder.since.plus(cx.config.gang_reserve_for);
+        let places = counted(holder.places.len() as u32, "agent");
+        let end = holder.since.plus(config.gang_reserve_for);
 
         let state = if holder.app.role == UNRESERVED_ROLE {
             "other frameworks can still take them, because the role '*' cannot reserve; give the \
@@ -576,14 +641,14 @@ impl GangReservation {
         } else {
             let complete = counted(holder.complete_count() as u32, "agent");
             let mut state = format!("its reservation is complete on {complete}");
-            let jobs = holder.awaited_jobs(workloads, cx).into_iter().filter(|id| may_view(id));
+            let jobs = holder.awaited_jobs(workloads, agents).into_iter().filter(|id| may_view(id));
             let jobs = Vec::from_iter(jobs.take(NAMED_JOBS_MAX).map(|id| id.to_string()));
             if !jobs.is_empty() {
                 state += &format!("; the other agents run tasks of {}", jobs.join(", "));
             }
             state
         };
-        Some(format!("keeps resources on {agents} as they become free, until {end}; {state}"))
+        Some(format!("keeps resources on {places} as they become free, until {end}; {state}"))
     }
 
     /// Describes the effect of the reservation on another waiting job.
@@ -591,20 +656,21 @@ impl GangReservation {
         &self,
         app: &App,
         offers: &OfferStatistics,
-        cx: &Context,
+        round: &Round,
+        quotas: &QuotaReading,
     ) -> Option<String> {
         let holder = self.holder.as_ref().filter(|holder| *holder.job() != app.id)?;
-        if self.yields_to(app, offers, cx) {
+        if self.yields_to(app, offers, round.now, quotas) {
             return None;
         }
 
         let agents = counted(holder.places.len() as u32, "agent");
-        let end = holder.since.plus(cx.config.gang_reserve_for);
+        let end = holder.since.plus(round.config.gang_reserve_for);
         Some(format!("a waiting gang keeps resources on {agents}, until {end} at the latest"))
     }
 }
 
-fn reservation_of(role: &str, cx: &Context) -> Reservation {
+fn reservation_of(role: &str, engine: &InstanceEngine) -> Reservation {
     let id = ReservationId::Gang(role.to_owned());
-    cx.engine.reservation(&id.owner(), &id)
+    engine.reservation(&id.owner(), &id)
 }

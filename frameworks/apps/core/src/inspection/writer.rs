@@ -9,7 +9,7 @@ use mezzo_types::AgentId;
 
 use super::InspectionObstacle;
 use crate::Instance;
-use crate::context::Context;
+use crate::cluster::InstanceEngine;
 use crate::workload::{Workload, min_healthy_in_update};
 use crate::workloads::Workloads;
 
@@ -111,9 +111,9 @@ impl InspectedWriter {
 
     /// Returns false for a job, whose run must not be interrupted, and if an agent would refuse the
     /// replacement of a ready instance.
-    pub(super) fn may_stop(&self, workloads: &Workloads, cx: &Context) -> bool {
+    pub(super) fn may_stop(&self, workloads: &Workloads, engine: &InstanceEngine) -> bool {
         let is_needed = |instance: &&Instance| {
-            let refusal = cx.engine.conditions().get(&instance.agent.id).refusal(true);
+            let refusal = engine.conditions().get(&instance.agent.id).refusal(true);
             instance.run.is_some() || (instance.is_ready() && refusal.is_some())
         };
         !self.live_instances(workloads).iter().any(is_needed)

@@ -31,7 +31,7 @@ pub(super) struct Data {
 impl Data {
     pub fn of(selector: &Selector, view: View) -> Data {
         let Selector { owner, keys, .. } = selector;
-        let volumes = &view.cx.volumes;
+        let volumes = view.volumes;
         let mut data =
             Data { volumes: volumes.selected(selector).cloned().collect(), ..Data::default() };
 
@@ -63,7 +63,7 @@ impl Data {
         }
 
         let presumed = selector.keys.iter().filter_map(|key| {
-            let candidates = view.cx.volumes.named(key).filter(|volume| volume.claims_name());
+            let candidates = view.volumes.named(key).filter(|volume| volume.claims_name());
             candidates.max_by_key(|volume| {
                 let history = volume.history();
                 (history.last_backup.as_ref().map(|backup| backup.time), history.scheduled_since)
@@ -122,7 +122,7 @@ impl Data {
     /// unreachable, because such an agent has no condition.
     pub fn silent_home(&self, selector: &Selector, view: View) -> Option<&AgentProfile> {
         let home = self.home()?;
-        let condition = view.cx.engine.conditions().get(&home.id);
+        let condition = view.cluster.engine.conditions().get(&home.id);
 
         let is_silent = condition.unconfirmed_since_unix_ns.is_some()
             || condition.suspicion.is_some()
@@ -172,16 +172,16 @@ pub(super) fn check_agent_of(
 
 /// Fails unless an operation may begin with the volumes, and their set has no contested volume.
 pub(super) fn check_availability(selector: &Selector, view: View) -> Result<(), Error> {
-    drop(view.cx.grants().for_new_copy(selector)?);
+    drop(view.cluster.grants(view.volumes).for_new_copy(selector)?);
     Ok(check_certainty(selector, view)?)
 }
 
 /// Fails if the records cannot tell which volumes have the data of a whole set.
 pub(super) fn check_certainty(selector: &Selector, view: View) -> Result<(), VolumeRefusal> {
-    view.cx.volumes.check_certainty(selector)?;
+    view.volumes.check_certainty(selector)?;
 
     let sets = view.sets.touching(&selector.owner, &selector.keys);
-    match sets.filter(|_| selector.has_views()).find_map(|set| set.doubt(&view.cx.volumes)) {
+    match sets.filter(|_| selector.has_views()).find_map(|set| set.doubt(view.volumes)) {
         Some(refusal) => Err(refusal),
         None => Ok(()),
     }

@@ -6,7 +6,7 @@ mod project_copies;
 use std::cmp::Reverse;
 
 use mezzo_apps_model::VolumeKey;
-use mezzo_apps_volumes::VolumeTable;
+use mezzo_apps_volumes::{VolumeTable, Volumes};
 use mezzo_proto::v1::scheduler;
 use mezzo_toolkit::{AgentProfile, Demand, Mismatch, Rejections, Statement};
 use mezzo_types::NetworkMode;
@@ -18,9 +18,13 @@ use super::data::{Data, check_agent_of};
 use super::selection;
 use super::wait::{OperationWait, no_offer_phrase};
 use super::{OperationError, Parts, View};
-use crate::context::Context;
+use crate::cluster::InstanceEngine;
+use crate::last_restore::LastRestore;
 use crate::offer::Offer;
+use crate::rooms::Rooms;
+use crate::round::Round;
 use crate::sets::{Placements, check_member};
+use crate::store::Store;
 use crate::{InstanceId, VolumeId, retired_reservations};
 use mezzo_apps_volumes::Selector;
 
@@ -84,12 +88,13 @@ impl Destination {
         role: &str,
         volumes: Vec<NewVolume>,
         choice: Choice,
-        cx: &mut Context,
+        round: &mut Round,
+        last_restore: &LastRestore,
     ) -> Destination {
         let volumes = if selector.has_views() {
             Copies::Project(ProjectCopies::new(volumes))
         } else {
-            Copies::Instance(InstanceCopies::new(selector, volumes, cx))
+            Copies::Instance(InstanceCopies::new(selector, volumes, round, last_restore))
         };
         let rejections = Rejections::default();
         Destination {
@@ -107,10 +112,10 @@ impl Destination {
     }
 
     /// Returns the ids in the order of the [`NewVolume`]s; `None` if a volume is missing.
-    pub fn ids(&self, cx: &Context) -> Option<Vec<VolumeId>> {
+    pub fn ids(&self, volumes: &Volumes) -> Option<Vec<VolumeId>> {
         match &self.volumes {
-            Copies::Project(copies) => copies.ids(cx),
-            Copies::Instance(volumes) => volumes.ids(cx),
+            Copies::Project(copies) => copies.ids(volumes),
+            Copies::Instance(copies) => copies.ids(volumes),
         }
     }
 
@@ -126,7 +131,7 @@ impl Destination {
     }
 
     /// Returns `None` once the volumes and the room for their apps are reserved.
-    pub fn wait(&self, data: &Data, cx: &Context) -> Option<OperationWait> {
+    pub fn wait(&self, data: &Data, rooms: &Rooms, volumes: &Volumes) -> Option<OperationWait> {
         let cause = |host: Option<&str>| {
             self.rejections.summary().unwrap_or_else(|| no_offer_phrase(host, &self.role))
         };
@@ -139,8 +144,8 @@ impl Destination {
         };
 
         let is_reserved = match &self.volumes {
-            Copies::Project(copies) => copies.are_reserved(data, agent, cx),
-            Copies::Instance(volumes) => volumes.ids(cx).is_some(),
+            Copies::Project(copies) => copies.are_reserved(data, agent, rooms, volumes),
+            Copies::Instance(copies) => copies.ids(volumes).is_some(),
         };
         let host = agent.name();
         (!is_reserved)
@@ -185,8 +190,12 @@ impl Destination {
         };
         let demand = self.demand(&data, is_home(agent, &data));
         let outcome = match &mut self.volumes {
-            Copies::Project(copies) => copies.reserve(offer, !self.is_sealed, parts.cx),
-            Copies::Instance(volumes) => volumes.reserve(&demand, offer, parts.cx),
+            Copies::Project(copies) => {
+                copies.reserve(offer, !self.is_sealed, parts.round, parts.cluster, parts.volumes)
+            }
+            Copies::Instance(volumes) => {
+                volumes.reserve(&demand, offer, parts.round.now, parts.cluster, parts.volumes)
+            }
         };
         if let Err(mismatches) = outcome {
             self.rejections.record(agent, mismatches);
@@ -217,12 +226,12 @@ impl Destination {
         candidates.sort_by_cached_key(|offer| {
             let agent = offer.agent();
             let joins_project =
-                data.home().is_none() && view.cx.volumes.has_project_on(&selector.owner, &agent.id);
+                data.home().is_none() && view.volumes.has_project_on(&selector.owner, &agent.id);
             let crowding = first.map(|placement| placement.crowding(agent));
             let (_, mem_mb) = offer.room();
             (
                 !is_home(agent, data),
-                view.cx.is_short_of_memory(&agent.id),
+                view.cluster.is_short_of_memory(&agent.id),
                 crowding,
                 !joins_project,
                 Reverse(mem_mb),
@@ -230,7 +239,7 @@ impl Destination {
         });
 
         for offer in candidates {
-            let mismatches = self.check(offer, data, &placements, view.cx);
+            let mismatches = self.check(offer, data, &placements, view);
             if mismatches.is_empty() {
                 self.rejections.clear();
                 return Some(AgentProfile::clone(offer.agent()));
@@ -245,23 +254,26 @@ impl Destination {
         offer: &Offer,
         data: &Data,
         placements: &Placements,
-        cx: &Context,
+        view: View,
     ) -> Vec<Mismatch> {
+        let View { round, cluster, volumes, images, .. } = view;
         let stays = is_home(offer.agent(), data);
         let mut mismatches = Vec::new();
         if !matches!(self.choice, Choice::Only(_)) {
-            mismatches.extend(offer.check_maintenance(cx));
-            mismatches.extend(cx.engine.conditions().check(&offer.agent().id, &NetworkMode::None));
+            mismatches.extend(offer.check_maintenance(round));
+            mismatches
+                .extend(cluster.engine.conditions().check(&offer.agent().id, &NetworkMode::None));
         }
 
         let demand = self.demand(data, stays);
         let mut further = match &self.volumes {
-            Copies::Project(copies) => copies.check(demand, stays, offer, cx),
-            Copies::Instance(volumes) => volumes.check(&demand, offer, cx),
+            Copies::Project(copies) => copies.check(demand, stays, offer, cluster, volumes),
+            Copies::Instance(copies) => copies.check(&demand, offer, &cluster.engine),
         };
         if !stays {
             let apps = data.apps().into_iter();
-            further.extend(apps.flat_map(|app| check_member(app, offer, placements, cx)));
+            further
+                .extend(apps.flat_map(|app| check_member(app, offer, placements, cluster, images)));
         }
 
         for mismatch in further {
@@ -291,7 +303,7 @@ impl Destination {
             return Ok(());
         }
 
-        if let Some(obstacle) = OperationWait::for_agent(agent, view.cx) {
+        if let Some(obstacle) = OperationWait::for_agent(agent, &view.cluster.engine) {
             return Err(OperationError::Unavailable(obstacle.to_string()));
         }
 
@@ -314,19 +326,21 @@ impl Destination {
     pub fn replace_instance(self, old: Option<InstanceId>, parts: &mut Parts) {
         let Copies::Instance(volumes) = self.volumes else { return };
         let new = volumes.instance();
-        let cx = &mut *parts.cx;
+        let Parts { round, cluster, volumes, .. } = parts;
 
-        parts.workloads.change(&new.app, |own| own.switch_volumes(old.as_ref(), new, cx));
+        parts
+            .workloads
+            .change(&new.app, |own| own.switch_volumes(old.as_ref(), new, round, cluster, volumes));
         if let Some(old) = old {
-            retired_reservations::add(old, self.role, cx);
+            retired_reservations::add(old, self.role, &mut round.store, cluster);
         }
     }
 
     /// Deletes the volumes, on which no app has run.
-    pub fn discard(self, cx: &mut Context) {
+    pub fn discard(self, store: &mut Store, engine: &mut InstanceEngine, volumes: &mut Volumes) {
         match self.volumes {
-            Copies::Project(copies) => copies.discard(cx),
-            Copies::Instance(volumes) => volumes.discard(cx),
+            Copies::Project(copies) => copies.discard(volumes),
+            Copies::Instance(copies) => copies.discard(store, engine, volumes),
         }
     }
 }

@@ -7,10 +7,11 @@ use mezzo_apps_model::backup::{
     self, ClientCopy, DataSet, OperationKind, OperationPhase, StepTask,
 };
 use mezzo_apps_model::{PathId, Timestamp};
+use mezzo_apps_volumes::Volumes;
 use mezzo_backups::SnapshotId;
 use mezzo_instances::Standing;
 use mezzo_proto::v1::TaskStatus;
-use mezzo_types::{AgentId, TaskId};
+use mezzo_types::{AgentId, Now, TaskId};
 use serde::{Deserialize, Serialize};
 
 use super::step_run::{StepResult, StepRun, StepVerdict};
@@ -19,8 +20,9 @@ use super::wait::{AGENT_LIMIT, OperationWait};
 use super::work::Work;
 use super::{OperationError, Parts, View};
 use crate::chronicle::operations as chronicle;
-use crate::context::Context;
+use crate::cluster::InstanceEngine;
 use crate::offer::Offer;
+use crate::round::Round;
 use crate::store::{Store, Table, encode};
 use crate::timers::Timer;
 use crate::{Error, StopAnswer, StopCheck, tenant};
@@ -69,16 +71,16 @@ impl RunningOperation {
         set: DataSet,
         work: Work,
         author: Option<&str>,
-        cx: &mut Context,
+        round: &mut Round,
     ) -> RunningOperation {
         RunningOperation {
-            id: SnapshotId::from_random(cx.ids.next_u64()),
+            id: SnapshotId::from_random(round.ids.next_u64()),
             sequence,
             set,
             author: author.map(str::to_owned),
             work,
             phase: OperationPhase::Queued,
-            started_at: cx.time(),
+            started_at: round.time(),
             ended_at: None,
             error: None,
             steps: Vec::new(),
@@ -142,11 +144,11 @@ impl RunningOperation {
     }
 
     /// Continues an operation of a former leader.
-    pub fn resume(&mut self, cx: &mut Context) {
-        self.work.resume(cx);
+    pub fn resume(&mut self, store: &mut Store, volumes: &mut Volumes) {
+        self.work.resume(volumes);
         self.is_settled = !self.is_active();
         self.stored = encode(&*self);
-        self.charge(&mut cx.store);
+        self.charge(store);
     }
 
     /// Acts on the changes since the last call. A queued operation begins if it `has_turn`.
@@ -172,23 +174,23 @@ impl RunningOperation {
         }
 
         // The master refuses to destroy a mounted volume, and then drops the rest of that ACCEPT.
-        self.expire_leftovers(parts.cx);
+        self.expire_leftovers(parts.round);
         if self.error.is_some()
             && self.leftovers.is_empty()
             && let Some(destination) = self.work.take_destination()
         {
-            destination.discard(parts.cx);
+            destination.discard(&mut parts.round.store, &mut parts.cluster.engine, parts.volumes);
         }
 
         self.ask_for_offers(parts);
-        self.save(&mut parts.cx.store);
+        self.save(&mut parts.round.store);
         self.is_settled = !self.is_active();
     }
 
     fn begin(&mut self, storages: &Storages, parts: &mut Parts) -> Result<(), Error> {
-        self.started_at = parts.cx.time();
+        self.started_at = parts.round.time();
         self.work.begin(&mut self.set, storages, parts)?;
-        self.enter_next_phase(parts.cx);
+        self.enter_next_phase(parts.round, &mut parts.cluster.engine);
         Ok(())
     }
 
@@ -196,8 +198,8 @@ impl RunningOperation {
     fn advance(&mut self, storages: &mut Storages, parts: &mut Parts) -> Result<(), Error> {
         while !self.phase.has_ended() {
             let own_wait = self.review_work(parts)?;
-            if let Some(wait) = own_wait.or_else(|| self.wait_for_steps(parts.cx)) {
-                return self.time_wait(wait, parts.cx);
+            if let Some(wait) = own_wait.or_else(|| self.wait_for_steps(&parts.cluster.engine)) {
+                return self.time_wait(wait, parts.round, &parts.cluster.engine);
             }
             self.complete_phase(StepResult::default(), storages, parts)?;
         }
@@ -209,26 +211,31 @@ impl RunningOperation {
         self.work.review(self.phase, has_tasks, parts)
     }
 
-    fn wait_for_steps(&self, cx: &Context) -> Option<OperationWait> {
-        let waits = self.steps.iter().map(|step| step.wait(&self.set.role, cx));
+    fn wait_for_steps(&self, engine: &InstanceEngine) -> Option<OperationWait> {
+        let waits = self.steps.iter().map(|step| step.wait(&self.set.role, engine));
         waits.min_by_key(OperationWait::is_work)
     }
 
     /// Fails if a wait has lasted too long. The time without a master does not count.
-    fn time_wait(&mut self, wait: OperationWait, cx: &mut Context) -> Result<(), Error> {
+    fn time_wait(
+        &mut self,
+        wait: OperationWait,
+        round: &mut Round,
+        engine: &InstanceEngine,
+    ) -> Result<(), Error> {
         let since_ns = match &self.wait {
             Some((old, since_ns)) if discriminant(old) == discriminant(&wait) => *since_ns,
-            _ => cx.now.mono_ns,
+            _ => round.now.mono_ns,
         };
 
-        if let Some(mut limit) = wait.limit(cx)
-            && cx.is_subscribed()
+        if let Some(mut limit) = wait.limit(&round.config)
+            && engine.is_subscribed()
         {
             // The user is waiting for the cause of the failure.
             if self.error.is_some() {
                 limit = limit.min(AGENT_LIMIT);
             }
-            let mut delay = limit.saturating_sub(cx.now.since(since_ns));
+            let mut delay = limit.saturating_sub(round.now.since(since_ns));
             if delay.is_zero() {
                 return Err(OperationError::TimedOut { limit, wait: wait.to_string() }.into());
             }
@@ -236,7 +243,7 @@ impl RunningOperation {
             if matches!(wait, OperationWait::Launch(_)) {
                 delay = delay.min(LAUNCH_CHECK_INTERVAL);
             }
-            cx.ensure_timer(Timer::Operations(self.set.owner.clone()), delay);
+            round.ensure_timer(Timer::Operations(self.set.owner.clone()), delay);
         }
 
         self.wait = Some((wait, since_ns));
@@ -250,7 +257,7 @@ impl RunningOperation {
         parts: &mut Parts,
     ) -> Result<(), Error> {
         self.work.complete(&self.id, &self.set, self.phase, result, storages, parts)?;
-        self.enter_next_phase(parts.cx);
+        self.enter_next_phase(parts.round, &mut parts.cluster.engine);
         Ok(())
     }
 
@@ -265,20 +272,20 @@ impl RunningOperation {
         self.complete_phase(result, storages, parts)
     }
 
-    fn enter_next_phase(&mut self, cx: &mut Context) {
+    fn enter_next_phase(&mut self, round: &mut Round, engine: &mut InstanceEngine) {
         let phases = self.work.phases();
         let next = phases.iter().position(|phase| *phase == self.phase).map_or(0, |own| own + 1);
 
         match phases.get(next) {
-            _ if self.error.is_some() => self.enter(OperationPhase::Failed, cx),
-            Some(phase) => self.enter(*phase, cx),
-            None => self.enter(OperationPhase::Succeeded, cx),
+            _ if self.error.is_some() => self.enter(OperationPhase::Failed, round, engine),
+            Some(phase) => self.enter(*phase, round, engine),
+            None => self.enter(OperationPhase::Succeeded, round, engine),
         }
     }
 
-    fn enter(&mut self, phase: OperationPhase, cx: &mut Context) {
+    fn enter(&mut self, phase: OperationPhase, round: &mut Round, engine: &mut InstanceEngine) {
         for mut step in self.steps.drain(..) {
-            step.kill(cx);
+            step.kill(engine);
             self.leftovers.push(step);
         }
         self.leftovers.retain(StepRun::has_task);
@@ -286,12 +293,12 @@ impl RunningOperation {
         self.phase = phase;
         self.wait = None;
         self.steps = self.work.sites(phase).into_iter().map(StepRun::new).collect();
-        cx.wakeups.add_role(&self.set.role);
+        round.wakeups.add_role(&self.set.role);
 
         if phase.has_ended() {
-            self.ended_at = Some(cx.time());
+            self.ended_at = Some(round.time());
             let is_routine = self.work.is_routine();
-            chronicle::record_end(&self.describe(), is_routine, self.author.as_deref(), cx);
+            chronicle::record_end(&self.describe(), is_routine, self.author.as_deref(), round);
         }
     }
 
@@ -315,7 +322,8 @@ impl RunningOperation {
         self.error.get_or_insert(reason);
         self.enter(
             if awaits_start { OperationPhase::Starting } else { OperationPhase::Failed },
-            parts.cx,
+            parts.round,
+            &mut parts.cluster.engine,
         );
     }
 
@@ -333,23 +341,23 @@ impl RunningOperation {
     pub fn distrust(&mut self, parts: &mut Parts) {
         self.work.distrust(parts);
         self.error = Some(OperationError::MastersRestored.to_string());
-        self.enter(OperationPhase::Failed, parts.cx);
+        self.enter(OperationPhase::Failed, parts.round, &mut parts.cluster.engine);
     }
 
     /// Stops waiting for killed tasks whose agents do not answer. Such a task is killed when it
     /// returns, like any unknown task.
-    fn expire_leftovers(&mut self, cx: &mut Context) {
+    fn expire_leftovers(&mut self, round: &mut Round) {
         self.leftovers.retain(StepRun::has_task);
         let Some(ended_at) = self.ended_at else { return };
         if self.leftovers.is_empty() {
             return;
         }
 
-        let remaining = AGENT_LIMIT.saturating_sub(cx.time().since(ended_at));
+        let remaining = AGENT_LIMIT.saturating_sub(round.time().since(ended_at));
         if remaining.is_zero() {
             self.leftovers.clear();
         } else {
-            cx.ensure_timer(Timer::Operations(self.set.owner.clone()), remaining);
+            round.ensure_timer(Timer::Operations(self.set.owner.clone()), remaining);
         }
     }
 
@@ -364,25 +372,25 @@ impl RunningOperation {
             further.is_some() || demands.iter().any(|own| own.agent_id.is_none());
         demands.extend(further.into_iter().flatten());
 
-        let cx = &mut *parts.cx;
+        let Parts { round, cluster, .. } = parts;
         let origin = PathId::root().join(&format!("{TASK_PREFIX}{}", self.id)).unwrap_or_default();
         let awaits_offers = needs_all_offers || !demands.is_empty();
         if awaits_offers {
-            cx.engine.demands.state(cx.now, &origin, role, demands, needs_all_offers);
+            cluster.engine.demands.state(round.now, &origin, role, demands, needs_all_offers);
         } else {
-            cx.engine.demands.withdraw(&origin);
+            cluster.engine.demands.withdraw(&origin);
         }
 
         match (std::mem::replace(&mut self.awaits_offers, awaits_offers), awaits_offers) {
-            (false, true) => cx.engine.demands.add_waiter(role),
-            (true, false) => cx.engine.demands.remove_waiter(role),
+            (false, true) => cluster.engine.demands.add_waiter(role),
+            (true, false) => cluster.engine.demands.remove_waiter(role),
             _ => {}
         }
     }
 
     /// Uses the offers to the operation's role. Returns false if it has no use for offers.
     pub fn use_offers(&mut self, offers: &mut [Offer], parts: &mut Parts) -> bool {
-        if !self.awaits_offers || parts.cx.config.no_launches {
+        if !self.awaits_offers || parts.round.config.no_launches {
             return false;
         }
         self.work.use_offers(self.phase, offers, parts);
@@ -404,7 +412,7 @@ impl RunningOperation {
 
         let id = TaskId::from(format!("{TASK_PREFIX}{}.{}", self.id, self.launches + 1));
         let name = format!("{} ({})", self.work.kind(), self.set.owner);
-        if step.launch(&spec, (id, name), offer, parts.cx) {
+        if step.launch(&spec, (id, name), offer, &parts.cluster.engine) {
             self.launches += 1;
             self.last_task = step.task();
         }
@@ -425,7 +433,7 @@ impl RunningOperation {
         let (standing, verdict) = step.update(status);
         match verdict {
             StepVerdict::Open => {}
-            StepVerdict::Repeat => parts.cx.wakeups.add_role(&self.set.role),
+            StepVerdict::Repeat => parts.round.wakeups.add_role(&self.set.role),
             StepVerdict::Failed(error) => self.fail(&error.into(), parts),
             StepVerdict::Succeeded(result) => {
                 let completed = self.complete_steps(result, storages, parts);
@@ -442,9 +450,9 @@ impl RunningOperation {
     }
 
     /// Asks the master about the tasks.
-    pub fn reconcile(&self, cx: &mut Context) {
+    pub fn reconcile(&self, now: Now, engine: &mut InstanceEngine) {
         for step in self.steps.iter().chain(&self.leftovers) {
-            step.reconcile(cx);
+            step.reconcile(now, engine);
         }
     }
 

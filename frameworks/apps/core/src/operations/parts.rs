@@ -1,6 +1,10 @@
 //! The parts of the scheduler on which operations act.
 
-use crate::context::Context;
+use mezzo_apps_volumes::Volumes;
+
+use crate::built_images::ImageView;
+use crate::cluster::Cluster;
+use crate::round::Round;
 use crate::sets::Sets;
 use crate::workloads::Workloads;
 
@@ -9,18 +13,25 @@ use crate::workloads::Workloads;
 pub(crate) struct View<'a> {
     pub sets: &'a Sets,
     pub workloads: &'a Workloads,
-    pub cx: &'a Context,
+    pub round: &'a Round,
+    pub cluster: &'a Cluster,
+    pub volumes: &'a Volumes,
+    pub images: ImageView<'a>,
 }
 
 /// Access for stopping tasks, and for changing volumes.
 pub(crate) struct Parts<'a> {
     pub sets: &'a Sets,
     pub workloads: &'a mut Workloads,
-    pub cx: &'a mut Context,
+    pub round: &'a mut Round,
+    pub cluster: &'a mut Cluster,
+    pub volumes: &'a mut Volumes,
+    pub images: ImageView<'a>,
 }
 
 impl Parts<'_> {
     pub fn view(&self) -> View<'_> {
-        View { sets: self.sets, workloads: self.workloads, cx: self.cx }
+        let Parts { sets, workloads, round, cluster, volumes, images } = self;
+        View { sets, workloads, round, cluster, volumes, images: *images }
     }
 }

@@ -92,13 +92,15 @@ impl Planner<'_> {
             }
         };
 
-        let cx = self.view.cx;
+        let View { round, .. } = self.view;
         for order in &orders {
-            if cx.config.no_launches {
+            if round.config.no_launches {
                 return Err(OperationError::LaunchesOff.into());
             }
             let group = tenant::of_set(&order.set);
-            cx.check_ceilings(&group, 0, 0).map_err(|excess| Error::StoreFull { group, excess })?;
+            round
+                .check_ceilings(&group, 0, 0)
+                .map_err(|excess| Error::StoreFull { group, excess })?;
         }
         Ok(OperationPlan { orders })
     }
@@ -246,7 +248,7 @@ impl Planner<'_> {
         let mut orders = Vec::new();
         for (selector, data) in sets {
             self.check_source(&selector, &data)?;
-            choice_for_move(to.as_deref(), &data, &selector, self.view.cx)?;
+            choice_for_move(to.as_deref(), &data, &selector, self.view.volumes)?;
             orders.push(self.order(
                 data.describe(&selector),
                 Purpose::Move(to.clone()),
@@ -273,19 +275,19 @@ impl Planner<'_> {
         name: Option<&str>,
         agent: Option<&str>,
     ) -> Result<(), Error> {
-        let View { sets, workloads, cx } = self.view;
-        let of_project = cx.volumes.of_project(&id.parent().unwrap_or_default());
+        let View { sets, workloads, volumes, .. } = self.view;
+        let of_project = volumes.of_project(&id.parent().unwrap_or_default());
         let mounted = of_project.filter(|volume| sets.users(volume).contains(id));
-        let views = cx.volumes.views_within(id).chain(mounted);
+        let views = volumes.views_within(id).chain(mounted);
 
-        let conflicts = workloads.within(id).flat_map(|own| cx.volumes.conflicts_of(own.app()));
-        let resources = conflicts.flat_map(|conflict| cx.volumes.companions(conflict.first()));
+        let conflicts = workloads.within(id).flat_map(|own| volumes.conflicts_of(own.app()));
+        let resources = conflicts.flat_map(|conflict| volumes.companions(conflict.first()));
 
         let mut named = views
             .chain(resources)
             .filter(|volume| name.is_none_or(|name| volume.key().to_string() == name));
         let covered = named.find_map(|volume| {
-            let conflict = cx.volumes.conflict(volume)?;
+            let conflict = volumes.conflict(volume)?;
             let is_covered =
                 agent.is_none_or(|agent| conflict.agents().any(|own| is_named(own, agent)));
             is_covered.then_some(conflict)

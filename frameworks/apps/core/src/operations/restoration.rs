@@ -55,7 +55,7 @@ impl Restoration {
         if data.volumes.is_empty() {
             let defined = data.members.first().map(|(app, _)| app.role.clone());
             let role = defined.or_else(|| request.role.clone());
-            set.role = role.unwrap_or_else(|| view.cx.config.default_role.clone());
+            set.role = role.unwrap_or_else(|| view.round.config.default_role.clone());
         }
 
         restoration.prepare(&selector, &set.role, view)?;
@@ -135,7 +135,7 @@ impl Restoration {
             };
             volumes.push(new_volume(key, saved, fixed_mb)?);
         }
-        check_count(selector, &view.cx.volumes)?;
+        check_count(selector, view.volumes)?;
 
         let choice = self.choose(&data, !tasks.is_empty())?;
         Ok((volumes, choice))
@@ -194,7 +194,7 @@ fn fixed_size_in_project(
         let mounts = app.mounts().iter().filter(|mount| mount.name == *name);
         uses.extend(mounts.map(|mount| (app.role.as_str(), mount.per_replica, mount.size)));
     }
-    for volume in view.cx.volumes.of_project(project) {
+    for volume in view.volumes.of_project(project) {
         if volume.key().name == *name && volume.claims_name() {
             uses.push((volume.role(), volume.key().index.is_some(), volume.fixed_mb()));
         }

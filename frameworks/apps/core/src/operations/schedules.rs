@@ -10,12 +10,12 @@ use std::time::Duration;
 
 use mezzo_apps_model::backup::{Backup, FailedBackup};
 use mezzo_apps_model::{App, BackupPolicy, PathId, Timestamp};
-use mezzo_apps_volumes::VolumeHistory;
+use mezzo_apps_volumes::{VolumeHistory, Volumes};
 use mezzo_backups::Keep;
 
 use super::data::Data;
 use crate::catalog::within;
-use crate::context::Context;
+use crate::round::Round;
 use crate::timers::Timer;
 
 /// Longest time between two reviews of a schedule. Timers are monotonic, the wall clock can jump,
@@ -68,14 +68,14 @@ impl Schedules {
     }
 
     /// Returns an owner whose sets must be reviewed, and sets the timer of its next review.
-    pub fn pop_due(&mut self, cx: &mut Context) -> Option<PathId> {
+    pub fn pop_due(&mut self, round: &mut Round) -> Option<PathId> {
         let owner = self.due.pop_first()?;
-        let time = cx.time();
+        let time = round.time();
 
         let policies = within(&self.policies, &owner).filter(|(other, _)| *other == owner);
         let delays = policies.filter_map(|(_, policy)| Some(policy.next_after(time)?.since(time)));
         let delay = delays.min().map(|delay| delay.min(REVIEW_INTERVAL));
-        cx.set_timer(Timer::Backups(owner.clone()), delay);
+        round.set_timer(Timer::Backups(owner.clone()), delay);
         Some(owner)
     }
 
@@ -102,8 +102,8 @@ impl Schedules {
 
     /// Stores the retention of a set, and the time since which the set has had a schedule. Earlier
     /// times were not missed.
-    pub fn note_set(&self, owner: &PathId, data: &Data, cx: &mut Context) {
-        let time = cx.time();
+    pub fn note_set(&self, owner: &PathId, data: &Data, round: &Round, volumes: &mut Volumes) {
+        let time = round.time();
         let changed = self.new_retentions.get(owner);
         let is_changed =
             changed.is_some_and(|ids| data.apps().iter().any(|app| ids.contains(&app.id)));
@@ -111,7 +111,7 @@ impl Schedules {
         let keep = policy.map(|policy| policy.keep);
 
         for volume in &data.volumes {
-            cx.volumes.edit_history(volume.id(), |history| {
+            volumes.edit_history(volume.id(), |history| {
                 let since = history.scheduled_since.map_or(time, |since| since.min(time));
                 history.scheduled_since = keep.is_some().then_some(since);
                 history.keep = keep.or(history.keep);

@@ -23,7 +23,7 @@ pub(super) fn within(id: &PathId, view: View) -> Vec<Selector> {
             view.sets.touching(owner, keys).any(|set| set.apps().any(|app| app.id == *id))
         });
     } else {
-        let projects = view.cx.volumes.views_within(id).map(|volume| &volume.key().project);
+        let projects = view.volumes.views_within(id).map(|volume| &volume.key().project);
         for project in BTreeSet::from_iter(projects) {
             selectors.extend(of_project(project, view));
         }
@@ -40,7 +40,7 @@ pub(super) fn of_owner(id: &PathId, view: View) -> Vec<Selector> {
 
 /// A volume that no app mounts is a set of its own. A contested name stays in its set.
 fn of_project(project: &PathId, view: View) -> Vec<Selector> {
-    let volumes = view.cx.volumes.of_project(project);
+    let volumes = view.volumes.of_project(project);
     let named = volumes.filter(|volume| volume.claims_name());
     let mut unmounted = BTreeSet::from_iter(named.map(|volume| volume.key().clone()));
 
@@ -55,7 +55,7 @@ fn of_project(project: &PathId, view: View) -> Vec<Selector> {
 }
 
 fn of_instances(app: &PathId, view: View) -> Vec<Selector> {
-    let existing = view.cx.volumes.of_app(app).filter(|own| {
+    let existing = view.volumes.of_app(app).filter(|own| {
         own.first().is_current() && own.first().creation() > VolumeCreation::Requested
     });
     let mut selectors = Vec::from_iter(existing.map(|own| own.selector()));
@@ -65,7 +65,7 @@ fn of_instances(app: &PathId, view: View) -> Vec<Selector> {
 
 /// Returns the instance that holds the selected volumes.
 pub(super) fn holder<'a>(selector: &Selector, view: View<'a>) -> Option<&'a Instance> {
-    view.workloads.instance(&view.cx.volumes.selected(selector).next()?.reservation()?)
+    view.workloads.instance(&view.volumes.selected(selector).next()?.reservation()?)
 }
 
 /// Returns the instances whose tasks have the volumes.
@@ -97,13 +97,13 @@ pub(super) fn obstacles<'a>(
 pub(super) fn placements(selector: &Selector, view: View) -> Placements {
     let Selector { owner, keys, .. } = selector;
     if selector.has_views() {
-        return view.sets.placements_without(owner, keys, view.cx);
+        return view.sets.placements_without(owner, keys, view.volumes);
     }
     let Some(app) = view.workloads.get(owner).map(Workload::app) else { return Placements::new() };
 
     let mut placement =
         Placement::new([app.plain_constraints(), app.pattern_constraints()].concat());
-    for other in view.cx.volumes.of_app(owner).map(|own| own.first()) {
+    for other in view.volumes.of_app(owner).map(|own| own.first()) {
         if other.is_current() && other.key().index != selector.index() {
             placement.add(other.agent());
         }

@@ -39,10 +39,11 @@ use super::storages::Storages;
 use super::task_spec::TaskSpec;
 use super::wait::OperationWait;
 use super::{OperationError, Parts, View};
-use crate::context::Context;
+use crate::last_restore::LastRestore;
 use crate::offer::Offer;
+use crate::rooms::Rooms;
 use crate::{Error, StopAnswer, StopCheck, VolumeId};
-use mezzo_apps_volumes::Selector;
+use mezzo_apps_volumes::{Selector, Volumes};
 
 /// Size of a set below which a loss causes no warning, because a few files decide that size.
 const LOSS_BYTES_MIN: u64 = 1 << 20;
@@ -181,7 +182,12 @@ impl SetWork {
             && Data::of(&self.selector, parts.view()).volumes.is_empty()
         {
             // A refusal also fails the restore when it begins.
-            _ = self.standstill.lock(&self.selector, OperationKind::Restore, parts.cx);
+            _ = self.standstill.lock(
+                &self.selector,
+                OperationKind::Restore,
+                parts.cluster,
+                parts.volumes,
+            );
         }
     }
 
@@ -208,8 +214,14 @@ impl SetWork {
             .zip(&volumes)
             .map(|(volume, new)| Volume { fixed_mb: new.fixed_mb, ..volume })
             .collect();
-        self.destination =
-            Some(Destination::new(&self.selector, &set.role, volumes, choice, parts.cx));
+        self.destination = Some(Destination::new(
+            &self.selector,
+            &set.role,
+            volumes,
+            choice,
+            parts.round,
+            &parts.cluster.last_restore,
+        ));
         Ok(())
     }
 
@@ -235,7 +247,7 @@ impl SetWork {
         self.source = Some(SourceVolumes { agent: home.clone(), ids: data.ids() });
 
         if let Purpose::Move(to) = &self.purpose {
-            let choice = choice_for_move(to.as_deref(), &data, &self.selector, parts.cx)?;
+            let choice = choice_for_move(to.as_deref(), &data, &self.selector, parts.volumes)?;
             let volumes = data.volumes.iter().map(|old| NewVolume {
                 key: old.key().clone(),
                 size_mb: old.size_mb(),
@@ -246,16 +258,17 @@ impl SetWork {
                 &set.role,
                 volumes.collect(),
                 choice,
-                parts.cx,
+                parts.round,
+                &parts.cluster.last_restore,
             ));
         }
         Ok(())
     }
 
     /// Continues the work of a former leader.
-    pub fn resume(&mut self, cx: &mut Context) {
+    pub fn resume(&mut self, volumes: &mut Volumes) {
         let kind = self.kind();
-        self.standstill.resume(&self.selector, kind, cx);
+        self.standstill.resume(&self.selector, kind, volumes);
     }
 
     /// Returns the agent of each task that a phase needs.
@@ -286,11 +299,11 @@ impl SetWork {
         (phase, site): (OperationPhase, usize),
         view: View,
     ) -> Option<TaskSpec> {
-        let grant = view.cx.grants().for_copy(&self.selector).ok()?;
+        let grant = view.cluster.grants(view.volumes).for_copy(&self.selector).ok()?;
         let is_target =
             site > 0 || matches!(phase, OperationPhase::Prefilling | OperationPhase::Restoring);
         let ids = if is_target {
-            self.destination.as_ref()?.ids(view.cx)?
+            self.destination.as_ref()?.ids(view.volumes)?
         } else {
             self.source.as_ref()?.ids.clone()
         };
@@ -302,7 +315,7 @@ impl SetWork {
             Purpose::Restore(restoration) => restoration.repository.clone(),
             _ => Repository::of(set.owner.as_str()),
         };
-        let action = self.action(id, set, phase, view.cx)?;
+        let action = self.action(id, set, phase, &view.cluster.last_restore)?;
         let idle = TaskSpec::idle(&grant, action.mounts(), ids, action.writes_volumes());
         let mut spec = idle.with_step(storage, repository, action);
         spec.is_standstill = self.standstill.is_in_effect();
@@ -323,7 +336,7 @@ impl SetWork {
         id: &SnapshotId,
         set: &DataSet,
         phase: OperationPhase,
-        cx: &Context,
+        last_restore: &LastRestore,
     ) -> Option<Action> {
         let id = id.clone();
         let volumes = self.volumes.clone();
@@ -352,7 +365,7 @@ impl SetWork {
                 };
 
                 // A restore of the masters may have taken back a longer retention.
-                let restored_at = cx.last_restore.time();
+                let restored_at = last_restore.time();
                 let keep_since_ms = restored_at.map_or(0, |time| time.unix_ms().unsigned_abs());
                 let pass = self.snapshot.clone();
                 Action::Commit { id, volumes, pass, origin, keep, keep_since_ms }
@@ -378,11 +391,13 @@ impl SetWork {
         }
 
         match phase {
-            OperationPhase::Reserving => Ok(self.wait_for_destination(&data, parts.cx)),
+            OperationPhase::Reserving => {
+                Ok(self.wait_for_destination(&data, &parts.cluster.rooms, parts.volumes))
+            }
             OperationPhase::Stopping if is_on(Bug::SwitchesWithoutStop) => Ok(None),
             OperationPhase::Stopping => self.stop(&data, parts),
             OperationPhase::Snapshotting => {
-                self.snapshot_time.get_or_insert(parts.cx.time());
+                self.snapshot_time.get_or_insert(parts.round.time());
                 Ok(None)
             }
             _ => Ok(None),
@@ -391,11 +406,11 @@ impl SetWork {
 
     /// Checks that no other request has taken the operation's volumes.
     fn verify(&self, phase: OperationPhase, data: &Data, view: View) -> Result<(), Error> {
-        drop(view.cx.grants().for_copy(&self.selector)?);
+        drop(view.cluster.grants(view.volumes).for_copy(&self.selector)?);
 
         let has_source = self.source.as_ref().is_none_or(|source| source.ids == data.ids());
         let has_destination = phase == OperationPhase::Reserving
-            || self.destination.as_ref().is_none_or(|new| new.ids(view.cx).is_some());
+            || self.destination.as_ref().is_none_or(|new| new.ids(view.volumes).is_some());
         let has_intruder = phase != OperationPhase::Stopping
             && self.standstill.is_in_effect()
             && !selection::tasks(&self.selector, view).is_empty();
@@ -406,8 +421,13 @@ impl SetWork {
         Err(OperationError::Changed.into())
     }
 
-    fn wait_for_destination(&self, data: &Data, cx: &Context) -> Option<OperationWait> {
-        self.destination.as_ref()?.wait(data, cx)
+    fn wait_for_destination(
+        &self,
+        data: &Data,
+        rooms: &Rooms,
+        volumes: &Volumes,
+    ) -> Option<OperationWait> {
+        self.destination.as_ref()?.wait(data, rooms, volumes)
     }
 
     /// Notes that the client is ready to copy the data now.
@@ -440,9 +460,13 @@ impl SetWork {
         }
 
         if !self.standstill.has_begun() {
-            let obstacle =
-                self.agents().iter().find_map(|agent| OperationWait::for_agent((*agent)?, view.cx));
-            if let Some(wait) = obstacle.or_else(|| self.wait_for_destination(data, view.cx)) {
+            let obstacle = self
+                .agents()
+                .iter()
+                .find_map(|agent| OperationWait::for_agent((*agent)?, &view.cluster.engine));
+            if let Some(wait) = obstacle
+                .or_else(|| self.wait_for_destination(data, &view.cluster.rooms, view.volumes))
+            {
                 return Ok(Some(wait));
             }
             data.check_access(&self.selector, view)?;
@@ -473,7 +497,7 @@ impl SetWork {
             let services = tasks.iter().filter(|user| user.app.mezzo.job.is_none());
             let apps = Vec::from_iter(services.map(|user| Arc::clone(&user.app)));
             let home = self.next_home().ok_or(OperationError::Changed)?;
-            match checks.review(&apps, home, self.kind(), self.is_scheduled(), parts.cx)? {
+            match checks.review(&apps, home, self.kind(), self.is_scheduled(), parts.round)? {
                 StopCheckOutcome::Allowed => {}
                 StopCheckOutcome::Unanswered => {
                     let wait = OperationWait::Consent(home.name().to_owned());
@@ -489,8 +513,8 @@ impl SetWork {
             }
 
             let kind = self.kind();
-            self.standstill.lock(&self.selector, kind, parts.cx)?;
-            self.standstill.begin(awaited, parts.cx.time());
+            self.standstill.lock(&self.selector, kind, parts.cluster, parts.volumes)?;
+            self.standstill.begin(awaited, parts.round.time());
         }
 
         Ok(Standstill::stop_tasks(&self.selector, self.kind(), parts))
@@ -540,7 +564,8 @@ impl SetWork {
             OperationPhase::Snapshotting => {
                 self.snapshot = report.pass.unwrap_or_default();
                 if self.kind() == OperationKind::Backup || is_on(Bug::RestartsBeforeSwitch) {
-                    self.downtime = self.standstill.end(&self.selector, parts.cx).or(pause);
+                    self.downtime =
+                        self.standstill.end(&self.selector, parts.round, parts.volumes).or(pause);
                 }
             }
             OperationPhase::Committing => {
@@ -552,7 +577,7 @@ impl SetWork {
                     warning: report.warning,
                 };
                 let omission = SavedDefinitions::of(set, parts.view()).warning();
-                self.record_backup(backup, omission, storages, parts.cx);
+                self.record_backup(backup, omission, storages, parts.volumes);
             }
             _ => {}
         }
@@ -576,7 +601,7 @@ impl SetWork {
         mut backup: Backup,
         omission: Option<String>,
         storages: &Storages,
-        cx: &mut Context,
+        volumes: &mut Volumes,
     ) {
         if !self.has_current_storage(storages) {
             let warning = "the snapshot is in the role's former storage; back up again";
@@ -585,7 +610,7 @@ impl SetWork {
         }
 
         let ids = self.source.as_ref().map_or(&[][..], |source| &source.ids[..]);
-        let earlier = ids.iter().filter_map(|id| cx.volumes.get(id)?.history().last_backup.clone());
+        let earlier = ids.iter().filter_map(|id| volumes.get(id)?.history().last_backup.clone());
         let loss = earlier.max_by_key(|old| old.bytes).and_then(|old| loss_warning(&old, &backup));
 
         let warnings = [loss, backup.warning, omission, self.pause_reason.clone()];
@@ -593,7 +618,7 @@ impl SetWork {
         backup.warning = (!warnings.is_empty()).then(|| warnings.join("; "));
 
         for id in ids {
-            cx.volumes.edit_history(id, |history| {
+            volumes.edit_history(id, |history| {
                 history.last_backup = Some(backup.clone());
                 history.last_failure = None;
             });
@@ -605,35 +630,35 @@ impl SetWork {
     fn switch(&mut self, storages: &Storages, parts: &mut Parts) -> Result<(), Error> {
         let Some(destination) = &self.destination else { return Ok(()) };
         destination.check_switch(&self.selector, parts.view())?;
-        let ids = destination.ids(parts.cx).ok_or(OperationError::Changed)?;
+        let ids = destination.ids(parts.volumes).ok_or(OperationError::Changed)?;
 
-        let grant = parts.cx.grants().for_switch(&self.selector)?;
+        let grant = parts.cluster.grants(parts.volumes).for_switch(&self.selector)?;
         let old = selection::holder(&self.selector, parts.view()).map(|old| old.id.clone());
 
-        let cx = &mut *parts.cx;
+        let Parts { cluster, volumes, .. } = parts;
         if let Purpose::Restore(restoration) = &self.purpose {
             self.backup = Some(restoration.backup());
             // The snapshots of another project are no backups of this project.
             let is_own = restoration.repository == Repository::of(self.selector.owner.as_str())
                 && self.has_current_storage(storages);
             for id in &ids {
-                cx.volumes
+                volumes
                     .edit_history(id, |new| new.last_backup = is_own.then(|| restoration.backup()));
             }
-            cx.volumes.finish_filling(grant, &ids, true, cx.last_restore.open_since());
+            volumes.finish_filling(grant, &ids, true, cluster.last_restore.open_since());
         } else {
             let sources = self.source.as_ref().map_or(&[][..], |source| &source.ids[..]);
-            cx.volumes.finish_move(grant, sources, &ids);
+            volumes.finish_move(grant, sources, &ids);
         }
 
         if let Some(destination) = self.destination.take() {
             destination.replace_instance(old, parts);
         }
-        self.downtime = self.standstill.end(&self.selector, parts.cx);
+        self.downtime = self.standstill.end(&self.selector, parts.round, parts.volumes);
 
         // The former data or machine may have caused the failures.
         for app in Data::of(&self.selector, parts.view()).app_ids() {
-            parts.workloads.change(&app, |workload| workload.reset_failures(parts.cx));
+            parts.workloads.change(&app, |workload| workload.reset_failures(parts.round));
         }
         Ok(())
     }
@@ -651,11 +676,11 @@ impl SetWork {
         if let Purpose::Backup(settings) = &self.purpose
             && (settings.kind == Kind::Scheduled || !is_cancelled)
         {
-            let failure = FailedBackup { time: parts.cx.time(), reason: error.to_string() };
+            let failure = FailedBackup { time: parts.round.time(), reason: error.to_string() };
             let is_unnoticed = phase == OperationPhase::Uploading
                 || (phase == OperationPhase::Stopping && !self.standstill.has_begun());
             for id in Data::of(&self.selector, parts.view()).ids() {
-                parts.cx.volumes.edit_history(&id, |history| {
+                parts.volumes.edit_history(&id, |history| {
                     history.last_failure = Some(failure.clone());
                     history.may_retry = is_unnoticed && !is_cancelled;
                 });
@@ -683,7 +708,8 @@ impl SetWork {
 
     /// Lets the apps start again.
     pub fn unlock(&mut self, parts: &mut Parts) {
-        self.downtime = self.standstill.end(&self.selector, parts.cx).or(self.downtime);
+        self.downtime =
+            self.standstill.end(&self.selector, parts.round, parts.volumes).or(self.downtime);
     }
 
     /// Adds the figures of this work to the description of its operation.
@@ -719,10 +745,10 @@ pub(super) fn choice_for_move(
     to: Option<&str>,
     data: &Data,
     selector: &Selector,
-    cx: &Context,
+    volumes: &Volumes,
 ) -> Result<Choice, OperationError> {
     let home = data.home().ok_or(OperationError::Changed)?;
-    check_count(selector, &cx.volumes)?;
+    check_count(selector, volumes)?;
 
     let choice = to.map_or_else(|| Choice::Except(home.clone()), |to| Choice::Named(to.to_owned()));
     if choice.allows(home) {

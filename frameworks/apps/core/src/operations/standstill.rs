@@ -4,13 +4,14 @@ use std::time::Duration;
 
 use mezzo_apps_model::backup::OperationKind;
 use mezzo_apps_model::{PathId, Seconds, Timestamp};
-use mezzo_apps_volumes::VolumeRefusal;
+use mezzo_apps_volumes::{VolumeRefusal, Volumes};
 use serde::{Deserialize, Serialize};
 
 use super::selection;
 use super::wait::OperationWait;
 use super::{Parts, View};
-use crate::context::Context;
+use crate::cluster::Cluster;
+use crate::round::Round;
 use crate::workload::Workload;
 use crate::{Goal, Instance};
 use mezzo_apps_volumes::Selector;
@@ -39,18 +40,19 @@ impl Standstill {
         &mut self,
         selector: &Selector,
         kind: OperationKind,
-        cx: &mut Context,
+        cluster: &Cluster,
+        volumes: &mut Volumes,
     ) -> Result<(), VolumeRefusal> {
-        let grant = cx.grants().for_copy(selector)?;
-        cx.volumes.lock(&grant, kind);
+        let grant = cluster.grants(volumes).for_copy(selector)?;
+        volumes.lock(&grant, kind);
         self.is_locked = true;
         Ok(())
     }
 
     /// Takes the lock again that a former leader had.
-    pub fn resume(&mut self, selector: &Selector, kind: OperationKind, cx: &mut Context) {
+    pub fn resume(&mut self, selector: &Selector, kind: OperationKind, volumes: &mut Volumes) {
         if self.is_locked {
-            cx.volumes.restore_lock(selector, kind);
+            volumes.restore_lock(selector, kind);
         }
     }
 
@@ -73,19 +75,26 @@ impl Standstill {
 
         let running = tasks.iter().filter(|user| !user.task.stopping);
         for id in Vec::from_iter(running.map(|user| user.id.clone())) {
-            parts.workloads.change(&id.app, |workload| workload.kill(&id, false, parts.cx));
+            parts.workloads.change(&id.app, |workload| {
+                workload.kill(&id, false, parts.round, parts.cluster, parts.volumes)
+            });
         }
         Some(wait)
     }
 
     /// Lets tasks start again. Returns the time for which they were stopped.
-    pub fn end(&mut self, selector: &Selector, cx: &mut Context) -> Option<Seconds> {
+    pub fn end(
+        &mut self,
+        selector: &Selector,
+        round: &Round,
+        volumes: &mut Volumes,
+    ) -> Option<Seconds> {
         if !std::mem::take(&mut self.is_locked) {
             return None;
         }
 
-        cx.volumes.unlock(selector);
-        self.began_at.map(|began_at| Seconds(cx.time().since(began_at)))
+        volumes.unlock(selector);
+        self.began_at.map(|began_at| Seconds(round.time().since(began_at)))
     }
 
     /// Returns `None` once the awaited instances are ready, or no longer wanted.

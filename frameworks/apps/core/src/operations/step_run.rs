@@ -10,13 +10,13 @@ use mezzo_instances::{Standing, Stop, has_ended};
 use mezzo_proto::v1::task_status::{Reason, pause};
 use mezzo_proto::v1::{TaskState, TaskStatus, scheduler};
 use mezzo_toolkit::{AgentProfile, Mismatch, Rejections, Statement};
-use mezzo_types::{NetworkMode, TaskId};
+use mezzo_types::{NetworkMode, Now, TaskId};
 use serde::{Deserialize, Serialize};
 
 use super::OperationError;
 use super::task_spec::TaskSpec;
 use super::wait::{OperationWait, no_offer_phrase};
-use crate::context::Context;
+use crate::cluster::InstanceEngine;
 use crate::offer::Offer;
 
 /// Maximum number of tasks for one step.
@@ -117,11 +117,11 @@ impl StepRun {
         spec: &TaskSpec,
         (id, name): (TaskId, String),
         offer: &mut Offer,
-        cx: &Context,
+        engine: &InstanceEngine,
     ) -> bool {
         let agent = AgentProfile::clone(offer.agent());
         let demand = TaskSpec::demand(offer.role(), spec.is_idle());
-        let taken = match self.check_agent(offer, cx) {
+        let taken = match self.check_agent(offer, engine) {
             Some(mismatch) => Err(vec![mismatch]),
             None => offer.take_free(&demand),
         };
@@ -147,11 +147,11 @@ impl StepRun {
     }
 
     /// A step with volumes has no other agent, so only a refusal of that agent keeps it away.
-    fn check_agent(&self, offer: &Offer, cx: &Context) -> Option<Mismatch> {
+    fn check_agent(&self, offer: &Offer, engine: &InstanceEngine) -> Option<Mismatch> {
         if self.site.is_some() {
-            return cx.engine.conditions().get(&offer.agent().id).refusal(true);
+            return engine.conditions().get(&offer.agent().id).refusal(true);
         }
-        cx.engine.conditions().check(&offer.agent().id, &NetworkMode::Host)
+        engine.conditions().check(&offer.agent().id, &NetworkMode::Host)
     }
 
     /// Applies a status of the step's [task](Self::is_about).
@@ -188,18 +188,20 @@ impl StepRun {
         (Standing::Recorded, verdict)
     }
 
-    pub fn wait(&self, role: &str, cx: &Context) -> OperationWait {
+    pub fn wait(&self, role: &str, engine: &InstanceEngine) -> OperationWait {
         let Some(task) = &self.task else {
             let site = self.site.as_ref();
-            return site.and_then(|site| OperationWait::for_agent(site, cx)).unwrap_or_else(|| {
-                let no_offer = || no_offer_phrase(site.map(AgentProfile::name), role);
-                OperationWait::Offer(self.rejections.summary().unwrap_or_else(no_offer))
-            });
+            return site.and_then(|site| OperationWait::for_agent(site, engine)).unwrap_or_else(
+                || {
+                    let no_offer = || no_offer_phrase(site.map(AgentProfile::name), role);
+                    OperationWait::Offer(self.rejections.summary().unwrap_or_else(no_offer))
+                },
+            );
         };
 
         let host = task.agent.name().to_owned();
         match task.state {
-            _ if cx.engine.conditions().get(&task.agent.id).suspicion.is_some() => {
+            _ if engine.conditions().get(&task.agent.id).suspicion.is_some() => {
                 OperationWait::Silent(host)
             }
             StepState::Staging => OperationWait::Launch(host),
@@ -210,21 +212,21 @@ impl StepRun {
     }
 
     /// Asks the master about the task, whose launch or status may have been lost.
-    pub fn reconcile(&self, cx: &mut Context) {
+    pub fn reconcile(&self, now: Now, engine: &mut InstanceEngine) {
         if let Some(task) =
             self.task.as_ref().filter(|task| task.state != StepState::AwaitingResult)
-            && cx.is_subscribed()
+            && engine.is_subscribed()
         {
-            cx.engine.reconcile(cx.now, task.id.as_str().into(), task.agent.id.clone());
+            engine.reconcile(now, task.id.as_str().into(), task.agent.id.clone());
         }
     }
 
     /// Kills the task. Each further status of that task repeats the kill.
-    pub fn kill(&mut self, cx: &mut Context) {
+    pub fn kill(&mut self, engine: &mut InstanceEngine) {
         self.task.take_if(|task| task.state == StepState::AwaitingResult);
         if let Some(task) = &mut self.task {
             task.state = StepState::Killed;
-            cx.engine.kill(&PathId::root(), task.id.as_str().into(), Stop::Retire);
+            engine.kill(&PathId::root(), task.id.as_str().into(), Stop::Retire);
         }
     }
 }

@@ -13,7 +13,7 @@ use mezzo_apps_model::{App, PathId, UnkeptVolumes};
 use mezzo_toolkit::AgentProfile;
 
 use super::OperationError;
-use crate::context::Context;
+use crate::round::Round;
 use crate::{Effect, StopAnswer, StopCheck};
 
 pub(super) enum StopCheckOutcome {
@@ -37,12 +37,12 @@ impl StopChecks {
         agent: &AgentProfile,
         kind: OperationKind,
         is_unattended: bool,
-        cx: &mut Context,
+        round: &mut Round,
     ) -> Result<StopCheckOutcome, OperationError> {
         for app in apps {
             if let Entry::Vacant(entry) = self.0.entry(app.id.clone()) {
                 entry.insert(None);
-                cx.ask(Effect::CheckStop(StopCheck {
+                round.ask(Effect::CheckStop(StopCheck {
                     app: Arc::clone(app),
                     agent: agent.id.clone(),
                     needs_image: is_unattended && app.image().is_some(),

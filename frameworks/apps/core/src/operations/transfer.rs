@@ -34,11 +34,11 @@ use super::standstill::Standstill;
 use super::task_spec::{TaskMount, TaskSpec};
 use super::wait::OperationWait;
 use super::{OperationError, Parts, View};
-use crate::context::Context;
+use crate::cluster::Cluster;
 use crate::offer::Offer;
 use crate::sets::INITIAL_SIZE_MB;
 use crate::{Error, VolumeId};
-use mezzo_apps_volumes::Selector;
+use mezzo_apps_volumes::{Selector, Volumes};
 
 /// The path of the volume in the task.
 const PATH: &str = "/volume";
@@ -76,7 +76,7 @@ impl TransferWork {
     /// Locks the volume, in the round of the request.
     pub fn begin(&mut self, role: &str, parts: &mut Parts) -> Result<(), Error> {
         let selector = self.selector();
-        self.standstill.lock(&selector, self.direction.into(), parts.cx)?;
+        self.standstill.lock(&selector, self.direction.into(), parts.cluster, parts.volumes)?;
         if self.direction == Direction::Export {
             return Ok(());
         }
@@ -85,14 +85,21 @@ impl TransferWork {
         let size_mb = self.fixed_mb.unwrap_or(INITIAL_SIZE_MB);
         let new = NewVolume { key: self.key.clone(), size_mb, fixed_mb: self.fixed_mb };
         let choice = home.map_or(Choice::Any, Choice::Only);
-        self.destination = Some(Destination::new(&selector, role, vec![new], choice, parts.cx));
+        self.destination = Some(Destination::new(
+            &selector,
+            role,
+            vec![new],
+            choice,
+            parts.round,
+            &parts.cluster.last_restore,
+        ));
         Ok(())
     }
 
     /// Continues the work of a former leader.
-    pub fn resume(&mut self, cx: &mut Context) {
+    pub fn resume(&mut self, volumes: &mut Volumes) {
         let selector = self.selector();
-        self.standstill.resume(&selector, self.direction.into(), cx);
+        self.standstill.resume(&selector, self.direction.into(), volumes);
     }
 
     /// Returns the agent of the volume that the client reads or fills.
@@ -103,19 +110,19 @@ impl TransferWork {
         }
     }
 
-    pub fn task_spec(&self, cx: &Context) -> Option<TaskSpec> {
+    pub fn task_spec(&self, cluster: &Cluster, volumes: &Volumes) -> Option<TaskSpec> {
         let id = match self.direction {
-            Direction::Import => self.new_volume(cx)?,
+            Direction::Import => self.new_volume(volumes)?,
             Direction::Export => self.current.clone()?.0,
         };
-        let grant = cx.grants().for_copy(&self.selector()).ok()?;
+        let grant = cluster.grants(volumes).for_copy(&self.selector()).ok()?;
         let is_fixed = self.fixed_mb.is_some();
         let mount = TaskMount { id, path: PATH.to_owned(), is_fixed, is_whole: false };
         Some(TaskSpec::with_mounts(&grant, vec![mount], self.direction == Direction::Import))
     }
 
-    fn new_volume(&self, cx: &Context) -> Option<VolumeId> {
-        self.destination.as_ref()?.ids(cx)?.pop()
+    fn new_volume(&self, volumes: &Volumes) -> Option<VolumeId> {
+        self.destination.as_ref()?.ids(volumes)?.pop()
     }
 
     /// Does the work of a phase that needs no task. Returns `None` if that work is done.
@@ -127,16 +134,16 @@ impl TransferWork {
     ) -> Result<Option<OperationWait>, Error> {
         let selector = self.selector();
         let data = Data::of(&selector, parts.view());
-        drop(parts.cx.grants().for_copy(&selector)?);
+        drop(parts.cluster.grants(parts.volumes).for_copy(&selector)?);
         if data.ids().first() != self.current.as_ref().map(|(id, _)| id) {
             return Err(OperationError::Changed.into());
         }
 
         if let Some(destination) = &self.destination {
             if phase == OperationPhase::Reserving {
-                return Ok(destination.wait(&data, parts.cx));
+                return Ok(destination.wait(&data, &parts.cluster.rooms, parts.volumes));
             }
-            self.new_volume(parts.cx).ok_or(OperationError::Changed)?;
+            self.new_volume(parts.volumes).ok_or(OperationError::Changed)?;
         }
         if !has_task {
             return Ok(None);
@@ -145,7 +152,7 @@ impl TransferWork {
         let obstacles = selection::obstacles(&selector, self.kind(), parts.view());
         if !obstacles.is_empty() && !self.standstill.has_begun() {
             self.stopped = obstacles.iter().map(|user| user.id.app.clone()).collect();
-            self.standstill.begin(Vec::new(), parts.cx.time());
+            self.standstill.begin(Vec::new(), parts.round.time());
         }
         Ok(Standstill::stop_tasks(&selector, self.kind(), parts))
     }
@@ -180,15 +187,15 @@ impl TransferWork {
             }
         }
 
-        if let Some(id) = self.new_volume(parts.cx) {
-            let cx = &mut *parts.cx;
-            let grant = cx.grants().for_switch(&selector)?;
-            cx.volumes.finish_filling(grant, &[id], false, cx.last_restore.open_since());
+        if let Some(id) = self.new_volume(parts.volumes) {
+            let Parts { cluster, volumes, .. } = parts;
+            let grant = cluster.grants(volumes).for_switch(&selector)?;
+            volumes.finish_filling(grant, &[id], false, cluster.last_restore.open_since());
             self.destination = None;
 
             // The former data may have caused the failures.
             for app in Data::of(&selector, parts.view()).app_ids() {
-                parts.workloads.change(&app, |workload| workload.reset_failures(parts.cx));
+                parts.workloads.change(&app, |workload| workload.reset_failures(parts.round));
             }
         }
         self.unlock(parts);
@@ -198,7 +205,8 @@ impl TransferWork {
     /// Lets the users of the volume start again.
     pub fn unlock(&mut self, parts: &mut Parts) {
         let selector = self.selector();
-        self.downtime = self.standstill.end(&selector, parts.cx).or(self.downtime);
+        self.downtime =
+            self.standstill.end(&selector, parts.round, parts.volumes).or(self.downtime);
     }
 
     pub fn take_destination(&mut self) -> Option<Destination> {

@@ -6,7 +6,8 @@ use mezzo_apps_model::PathId;
 use mezzo_apps_model::api::RunCommand;
 use mezzo_toolkit::{AgentProfile, Mismatch};
 
-use crate::context::Context;
+use crate::Config;
+use crate::cluster::InstanceEngine;
 
 /// Limit on the search for an agent. The master needs 5 s to rescind the offers of other
 /// frameworks.
@@ -57,8 +58,8 @@ pub(super) enum OperationWait {
 
 impl OperationWait {
     /// Returns the reason why an agent cannot be relied on to start tasks.
-    pub fn for_agent(agent: &AgentProfile, cx: &Context) -> Option<OperationWait> {
-        let condition = cx.engine.conditions().get(&agent.id);
+    pub fn for_agent(agent: &AgentProfile, engine: &InstanceEngine) -> Option<OperationWait> {
+        let condition = engine.conditions().get(&agent.id);
         let host = agent.name().to_owned();
 
         if condition.suspicion.is_some() {
@@ -73,7 +74,7 @@ impl OperationWait {
     }
 
     /// Returns the time after which the operation fails.
-    pub fn limit(&self, cx: &Context) -> Option<Duration> {
+    pub fn limit(&self, config: &Config) -> Option<Duration> {
         match self {
             OperationWait::Task => None,
             OperationWait::Place(_) => Some(PLACE_LIMIT),
@@ -81,7 +82,7 @@ impl OperationWait {
                 Some(RunCommand::CLIENT_TIMEOUT)
             }
             OperationWait::Launch(_) | OperationWait::Job(_) | OperationWait::Start(_) => {
-                Some(cx.config.launch_timeout)
+                Some(config.launch_timeout)
             }
             OperationWait::Stop { grace, .. } => Some(AGENT_LIMIT.saturating_add(*grace)),
             OperationWait::Reservation { .. }

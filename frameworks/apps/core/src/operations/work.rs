@@ -19,9 +19,8 @@ use super::transfer::TransferWork;
 use super::wait::OperationWait;
 use super::{Parts, View};
 use crate::Error;
-use crate::context::Context;
 use crate::offer::Offer;
-use mezzo_apps_volumes::Selector;
+use mezzo_apps_volumes::{Selector, Volumes};
 
 #[derive(Serialize, Deserialize)]
 pub(super) enum Work {
@@ -50,7 +49,7 @@ impl Access {
                 if former.is_none_or(|former| !former.has_place_of(&self.storage)) {
                     self.forget_backups(owner, |_| true, parts);
                 }
-                storages.set(self.storage.clone(), &mut parts.cx.store);
+                storages.set(self.storage.clone(), &mut parts.round.store);
             }
             Action::Forget { ids } => self.forget_backups(owner, |id| ids.contains(id), parts),
             _ => {}
@@ -64,7 +63,7 @@ impl Access {
         is_gone: impl Fn(&SnapshotId) -> bool,
         parts: &mut Parts,
     ) {
-        let volumes = &mut parts.cx.volumes;
+        let volumes = &mut *parts.volumes;
         let of_role = volumes.within(owner).filter(|volume| volume.role() == self.storage.role);
         for id in Vec::from_iter(of_role.map(|volume| volume.id().clone())) {
             volumes.edit_history(&id, |history| {
@@ -181,7 +180,7 @@ impl Work {
                 Some(TaskSpec::empty().with_step(storage, repository.clone(), action.clone()))
             }
             Work::Set(work) => work.task_spec(id, set, step, view),
-            Work::Transfer(work) => work.task_spec(view.cx),
+            Work::Transfer(work) => work.task_spec(view.cluster, view.volumes),
         }
     }
 
@@ -201,11 +200,11 @@ impl Work {
     }
 
     /// Continues the work of a former leader.
-    pub fn resume(&mut self, cx: &mut Context) {
+    pub fn resume(&mut self, volumes: &mut Volumes) {
         match self {
             Work::Access(_) => {}
-            Work::Set(work) => work.resume(cx),
-            Work::Transfer(work) => work.resume(cx),
+            Work::Set(work) => work.resume(volumes),
+            Work::Transfer(work) => work.resume(volumes),
         }
     }
 

@@ -9,11 +9,11 @@
 use std::collections::BTreeSet;
 
 use mezzo_apps_model::{App, PathId};
+use mezzo_apps_volumes::Volumes;
 use serde::{Deserialize, Serialize};
 
 use super::{Draft, order};
 use crate::VolumeId;
-use crate::context::Context;
 use crate::workload::Workload;
 use crate::workloads::Workloads;
 
@@ -39,18 +39,18 @@ struct Part {
 
 impl Basis {
     /// Describes the present state. `stored` is a draft without changes.
-    pub fn of(id: &PathId, stored: &Draft, cx: &Context) -> Basis {
+    pub fn of(id: &PathId, stored: &Draft, volumes: &Volumes) -> Basis {
         let apps = involved_apps(id, stored).into_iter().filter_map(|id| stored.app(id));
-        Basis { parts: apps.map(|app| Part::of(app, cx)).collect() }
+        Basis { parts: apps.map(|app| Part::of(app, volumes)).collect() }
     }
 
     /// Gives a new release to each app of a file whose basis no longer exists.
-    pub fn repeat_outdated(draft: &mut Draft, workloads: &Workloads, cx: &Context) {
+    pub fn repeat_outdated(draft: &mut Draft, workloads: &Workloads, volumes: &Volumes) {
         let parsed = draft.apps.values().flatten().filter(|app| app.version_info.is_none());
         let outdated = parsed.filter(|app| {
             let basis = workloads.get(&app.id).and_then(Workload::basis);
             app.repeats_after_changes()
-                && basis.is_some_and(|basis| !basis.exists(&app.id, draft, cx))
+                && basis.is_some_and(|basis| !basis.exists(&app.id, draft, volumes))
         });
 
         for id in Vec::from_iter(outdated.map(|app| app.id.clone())) {
@@ -60,16 +60,16 @@ impl Basis {
     }
 
     /// The app's own code is left out, because a new release runs anyway.
-    fn exists(&self, id: &PathId, draft: &Draft, cx: &Context) -> bool {
+    fn exists(&self, id: &PathId, draft: &Draft, volumes: &Volumes) -> bool {
         let involved = involved_apps(id, draft);
         let mut parts = self.parts.iter().filter(|part| involved.contains(&part.app));
-        parts.all(|part| part.has_volumes(cx) && (part.app == *id || part.has_code(draft)))
+        parts.all(|part| part.has_volumes(volumes) && (part.app == *id || part.has_code(draft)))
     }
 }
 
 impl Part {
-    fn of(app: &App, cx: &Context) -> Part {
-        let mounted = cx.volumes.of_project(&app.volume_project()).filter(|volume| {
+    fn of(app: &App, volumes: &Volumes) -> Part {
+        let mounted = volumes.of_project(&app.volume_project()).filter(|volume| {
             volume.claims_name() && app.mounts().iter().any(|mount| mount.name == volume.key().name)
         });
         let lineages = mounted.map(|volume| volume.lineage().clone());
@@ -80,10 +80,10 @@ impl Part {
         }
     }
 
-    fn has_volumes(&self, cx: &Context) -> bool {
+    fn has_volumes(&self, volumes: &Volumes) -> bool {
         self.volumes.iter().all(|lineage| {
-            let mut volumes = cx.volumes.of_project(lineage.project());
-            volumes.any(|own| own.claims_name() && own.lineage() == lineage)
+            let mut of_project = volumes.of_project(lineage.project());
+            of_project.any(|own| own.claims_name() && own.lineage() == lineage)
         })
     }
 

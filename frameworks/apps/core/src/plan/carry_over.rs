@@ -17,11 +17,12 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use mezzo_apps_model::{App, PathId, ProjectMount, SAVE_ANONYMOUS_VOLUMES, VolumeKey};
-use mezzo_apps_volumes::{InstanceVolumes, VolumeCreation, VolumePhase, VolumeTable};
+use mezzo_apps_volumes::{InstanceVolumes, VolumeCreation, VolumePhase, VolumeTable, Volumes};
 use mezzo_harms::{Harm, HarmKind, name_list};
 
 use super::{Draft, MountError, Plan};
-use crate::context::Context;
+use crate::cluster::Cluster;
+use crate::round::Round;
 use crate::workload::Workload;
 use crate::workloads::Workloads;
 use crate::{Catalog, Error, Goal, InstanceId, VolumeRecord};
@@ -43,10 +44,14 @@ pub(crate) struct CarriedService {
 
 impl CarryOver {
     /// Finds the services, and gives `perReplica` to the draft's mounts that need it.
-    pub fn plan(draft: &mut Draft, workloads: &Workloads, cx: &Context) -> Result<Self, Error> {
+    pub fn plan(
+        draft: &mut Draft,
+        workloads: &Workloads,
+        volumes: &Volumes,
+    ) -> Result<Self, Error> {
         let mut carry_over = CarryOver::default();
-        for id in candidates(draft, workloads, cx) {
-            let reservations = reservations_of(&id, draft, workloads, cx);
+        for id in candidates(draft, workloads, volumes) {
+            let reservations = reservations_of(&id, draft, workloads, volumes);
             let project = id.parent().unwrap_or_default();
             let names = BTreeSet::from_iter(reservations.iter().flat_map(disk_names));
             let is_mounted = names.iter().any(|name| draft.mounts_of(&project, name).count() > 0);
@@ -54,7 +59,7 @@ impl CarryOver {
                 continue;
             }
 
-            let is_taken = (carry_over.named_volumes(&project, &cx.volumes))
+            let is_taken = (carry_over.named_volumes(&project, volumes))
                 .any(|volume| names.contains(&volume.key().name));
             // After a restore of the masters, a service may find later volumes under its own
             // names. The volumes of any other service stay with that service.
@@ -66,7 +71,7 @@ impl CarryOver {
             if reservations.iter().any(|old| old.first().creation() == VolumeCreation::Requested) {
                 return Err(MountError::Starting(id).into());
             }
-            carry_over.add(&id, &reservations, &cx.volumes, draft);
+            carry_over.add(&id, &reservations, volumes, draft);
         }
         Ok(carry_over)
     }
@@ -165,14 +170,21 @@ impl CarryOver {
     }
 
     /// Must precede the plan's new definitions.
-    pub fn apply(&self, catalog: &mut Catalog, workloads: &mut Workloads, cx: &mut Context) {
+    pub fn apply(
+        &self,
+        catalog: &mut Catalog,
+        workloads: &mut Workloads,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &mut Volumes,
+    ) {
         for volume in &self.volumes {
-            cx.volumes.pass_to_project(volume.clone());
+            volumes.pass_to_project(volume.clone());
         }
 
         for (id, service) in &self.services {
-            catalog.rewrite(id, |app| app.carried_over(&service.successors), &mut cx.store);
-            workloads.change(id, |workload| workload.carry_over(service, cx));
+            catalog.rewrite(id, |app| app.carried_over(&service.successors), &mut round.store);
+            workloads.change(id, |workload| workload.carry_over(service, round, cluster, volumes));
         }
     }
 
@@ -196,14 +208,14 @@ impl CarryOver {
 
 /// Returns the services of 0.2 that the draft may concern. If two services have a volume of the
 /// same name, the first service has the better claim.
-fn candidates(draft: &Draft, workloads: &Workloads, cx: &Context) -> Vec<PathId> {
+fn candidates(draft: &Draft, workloads: &Workloads, volumes: &Volumes) -> Vec<PathId> {
     let stored = draft.apps.keys().filter_map(|id| draft.catalog.app(id));
     let mut ids =
         BTreeSet::from_iter(stored.filter(|old| old.predates_mounts()).map(|old| &old.id));
     for project in draft.projects_with_mounts() {
         let residents = workloads.within(&project).filter(|workload| workload.app().is_resident());
         ids.extend(residents.map(Workload::id));
-        ids.extend(cx.volumes.left_within(&project).map(|kept| &kept.first().key().project));
+        ids.extend(volumes.left_within(&project).map(|kept| &kept.first().key().project));
     }
 
     let mut ranked = Vec::new();
@@ -217,7 +229,7 @@ fn candidates(draft: &Draft, workloads: &Workloads, cx: &Context) -> Vec<PathId>
             Some(_) => {
                 is_from_compose
                     && is_redefined(id, draft)
-                    && cx.volumes.left_of(id).any(|kept| kept.was_found())
+                    && volumes.left_of(id).any(|kept| kept.was_found())
             }
             None => is_from_compose,
         };
@@ -243,18 +255,18 @@ fn reservations_of<'a>(
     id: &PathId,
     draft: &Draft,
     workloads: &Workloads,
-    cx: &'a Context,
+    volumes: &'a Volumes,
 ) -> Vec<InstanceVolumes<'a>> {
     let last = draft.catalog.last_definition(id);
     let mut found = Vec::new();
     for instance in workloads.get(id).into_iter().flat_map(Workload::instances) {
         if instance.claims_volumes()
-            && let Some(own) = cx.volumes.of_instance(&instance.id)
+            && let Some(own) = volumes.of_instance(&instance.id)
         {
             found.push(((instance.goal, Reverse(instance.precedence)), own));
         }
     }
-    for kept in cx.volumes.left_of(id) {
+    for kept in volumes.left_of(id) {
         let would_resume = match &last {
             Some(last) if last.predates_mounts() => kept.fits(last),
             Some(_) => kept.was_found(),

@@ -7,11 +7,12 @@ mod writers;
 use std::collections::BTreeSet;
 
 use mezzo_apps_model::{App, PathId};
+use mezzo_apps_volumes::Volumes;
 use mezzo_harms::{Harm, HarmKind};
 
 pub(crate) use self::overwrites::only_restarts;
 use super::{CarryOver, LostAccess, Plan, VolumeEffects};
-use crate::context::Context;
+use crate::cluster::Cluster;
 use crate::projects::Projects;
 use crate::workloads::Workloads;
 use crate::{Catalog, Request};
@@ -28,21 +29,21 @@ pub(crate) struct Harms<'a> {
 }
 
 impl<'a> Harms<'a> {
-    pub fn list(&self, cx: &Context) -> Vec<Harm> {
+    pub fn list(&self, cluster: &Cluster, volumes: &Volumes) -> Vec<Harm> {
         let Harms { plan, catalog, workloads, may_view_role, .. } = *self;
-        let isolate_roles = cx.network.as_ref().is_some_and(|network| network.isolate_roles);
+        let isolate_roles = cluster.network.as_ref().is_some_and(|network| network.isolate_roles);
 
         let mut harms = CarryOver::lost_files(plan, workloads);
         let lost_access = LostAccess::of(plan, catalog, isolate_roles, may_view_role);
         harms.extend(lost_access.map(|lost| lost.harm()));
-        harms.extend(VolumeEffects::harms(plan, catalog, &cx.volumes));
+        harms.extend(VolumeEffects::harms(plan, catalog, volumes));
 
         // The calls of Marathon keep their meaning, and a running deployment can always be undone.
         if !plan.is_native || plan.is_rollback() {
             return harms;
         }
 
-        harms.extend(plan.removal.iter().flat_map(|removal| removal.harms(&cx.volumes)));
+        harms.extend(plan.removal.iter().flat_map(|removal| removal.harms(volumes)));
         harms.extend(routes::ended(self));
         harms.extend(routes::shared(self));
         harms.extend(writers::added(self));

@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use mezzo_apps_model::{App, PathId};
-use mezzo_apps_volumes::VolumeTable;
+use mezzo_apps_volumes::{VolumeTable, Volumes};
 use mezzo_harms::{Harm, HarmKind, name_list};
 
 use super::Draft;
-use crate::context::Context;
+use crate::cluster::Cluster;
 use crate::projects::Projects;
 use crate::sets::Sets;
 use crate::{Error, VolumePhase, VolumeRecord};
@@ -32,7 +32,8 @@ impl Removal {
         draft: &mut Draft,
         projects: &Projects,
         sets: &Sets,
-        cx: &Context,
+        cluster: &Cluster,
+        volumes: &Volumes,
     ) -> Result<Removal, Error> {
         let catalog = draft.catalog;
         let inner = projects.inner(&id, catalog);
@@ -56,14 +57,18 @@ impl Removal {
             deleted: Vec::new(),
             kept: Vec::new(),
         };
-        removal.divide_volumes(single, &inner, sets, cx);
+        removal.divide_volumes(single, &inner, sets, volumes);
 
         let has_volumes = !removal.deleted.is_empty() || !removal.kept.is_empty();
         if single.is_none() && catalog.group(&removal.id).is_none() && !has_volumes {
             return Err(Error::UnknownApp(removal.id));
         }
         for volume in &removal.deleted {
-            drop(cx.grants().for_deletion(volume.id(), |own| sets.users(own), &removal.apps)?);
+            drop(cluster.grants(volumes).for_deletion(
+                volume.id(),
+                |own| sets.users(own),
+                &removal.apps,
+            )?);
         }
         Ok(removal)
     }
@@ -73,12 +78,12 @@ impl Removal {
         single: Option<&App>,
         inner: &[PathId],
         sets: &Sets,
-        cx: &Context,
+        volumes: &Volumes,
     ) {
         let group = single.map_or_else(|| self.id.clone(), App::volume_project);
         let emptied = BTreeSet::from_iter(self.apps.iter().filter_map(PathId::parent));
 
-        for volume in cx.volumes.views_within(&group).filter(|volume| holds_data(volume)) {
+        for volume in volumes.views_within(&group).filter(|volume| holds_data(volume)) {
             let project = &volume.key().project;
             let users = sets.users(volume);
             let is_concerned = match single {

@@ -16,7 +16,7 @@ const RECORD_BYTES: usize = 1024;
 impl Scheduler {
     /// Returns whether [`try_out`](Self::try_out) has instances to place.
     pub fn needs_trial(&self, plan: &Plan) -> bool {
-        PlannedApp::all(plan, &self.catalog, &self.workloads, &self.cx)
+        PlannedApp::all(plan, &self.catalog, &self.workloads, &self.cluster.engine)
             .iter()
             .any(PlannedApp::is_tried)
     }
@@ -33,8 +33,16 @@ impl Scheduler {
         accepts_wait: bool,
         may_view_role: &dyn Fn(&str) -> bool,
     ) -> Result<(), Error> {
-        let services = PlannedApp::all(plan, &self.catalog, &self.workloads, &self.cx);
-        let findings = Trial::run(&services, &plan.carry_over, listing, &self.cx);
+        let services = PlannedApp::all(plan, &self.catalog, &self.workloads, &self.cluster.engine);
+        let findings = Trial::run(
+            &services,
+            &plan.carry_over,
+            listing,
+            &self.round,
+            &self.cluster,
+            &self.volumes,
+            self.images.view(),
+        );
 
         plan.warnings.extend(findings.judge(accepts_wait, may_view_role)?);
         Ok(())
@@ -51,7 +59,11 @@ impl Scheduler {
         listing: &Listing,
         may_view_role: &dyn Fn(&str) -> bool,
     ) -> Result<(), Error> {
-        let Some(trial) = GangTrial::new(app, listing, &self.cx) else { return Ok(()) };
+        let Some(trial) =
+            GangTrial::new(app, listing, &self.round, &self.cluster, self.images.view())
+        else {
+            return Ok(());
+        };
         let Err(misfit) = trial.check_empty_cluster() else { return Ok(()) };
 
         let cause = misfit.describe(may_view_role);
@@ -81,7 +93,7 @@ impl Scheduler {
         if self.deployments.has_room_for(plan) || plan.apps.values().all(only_reduces) {
             return Ok(());
         }
-        Err(Error::TooManyDeployments(self.cx.config.deployments_max))
+        Err(Error::TooManyDeployments(self.round.config.deployments_max))
     }
 
     /// Refuses a plan that could fill the store, because a scheduler that cannot write cannot
@@ -111,11 +123,11 @@ impl Scheduler {
         }
 
         let is_remedy = only_shrinks || plan.apps.values().any(|app| app.restores.is_some());
-        let shares = self.cx.store.shares();
+        let shares = self.round.store.shares();
         let total = growths.values().sum();
         for (group, growth) in growths {
             let outcome = if is_remedy {
-                self.cx.check_ceilings(&group, growth, total)
+                self.round.check_ceilings(&group, growth, total)
             } else {
                 shares.check(&group, growth).and(shares.check_total(total))
             };
@@ -136,7 +148,7 @@ impl Scheduler {
 
         let group = tenant::of_app(job);
         let growth = encode(variables).len();
-        let shares = self.cx.store.shares();
+        let shares = self.round.store.shares();
         let outcome = shares.check(&group, growth).and(shares.check_total(growth));
         outcome.map_err(|excess| Error::StoreFull { group, excess })
     }

@@ -4,12 +4,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use mezzo_apps_volumes::Volumes;
 use mezzo_proto::v1;
 use mezzo_toolkit::Condition;
 use mezzo_types::{AgentId, OfferId};
 
 use super::Scheduler;
-use crate::context::Context;
+use crate::cluster::Cluster;
+use crate::round::Round;
 use crate::timers::{ShutdownStep, Timer};
 use crate::workload::Workload;
 use crate::{InstanceId, calls};
@@ -28,30 +30,32 @@ impl Scheduler {
     pub(super) fn for_instances_on(
         &mut self,
         agent: &AgentId,
-        mut change: impl FnMut(&mut Workload, &InstanceId, &mut Context),
+        mut change: impl FnMut(&mut Workload, &InstanceId, &mut Round, &mut Cluster, &mut Volumes),
     ) {
-        for id in self.cx.agents.instances(agent) {
-            self.workloads.change(&id.app, |workload| change(workload, &id, &mut self.cx));
+        for id in self.cluster.agents.instances(agent) {
+            self.workloads.change(&id.app, |workload| {
+                change(workload, &id, &mut self.round, &mut self.cluster, &mut self.volumes)
+            });
         }
     }
 
     pub(super) fn conditions_changed(&mut self, former: &BTreeMap<AgentId, Condition>) {
-        if self.cx.engine.conditions().have_problems_changed(former) {
+        if self.cluster.engine.conditions().have_problems_changed(former) {
             self.review_demands();
         }
         self.operations.note_agents();
         for (agent, former) in former {
-            self.cx.images.note_agent(agent);
+            self.images.note_agent(agent);
             self.condition_changed(agent, former);
         }
     }
 
     fn condition_changed(&mut self, agent: &AgentId, former: &Condition) {
-        let condition = self.cx.engine.conditions().get(agent);
+        let condition = self.cluster.engine.conditions().get(agent);
         let Condition { suspicion, shutting_down, .. } = condition;
         if (suspicion, shutting_down) != (former.suspicion, former.shutting_down) {
             if suspicion.is_none() && !shutting_down {
-                self.cx.missing_agents.suspicion_ended(self.cx.now, agent);
+                self.cluster.missing_agents.suspicion_ended(self.round.now, agent);
             }
             // An explanation must not blame the last offer of an agent that makes no offers.
             self.queue.forget_agent(agent);
@@ -59,25 +63,27 @@ impl Scheduler {
         }
 
         // This visit also resumes the updates that have waited for the end of a problem.
-        self.for_instances_on(agent, |workload, id, cx| workload.set_condition(id, &condition, cx));
+        self.for_instances_on(agent, |workload, id, round, cluster, volumes| {
+            workload.set_condition(id, &condition, round, cluster, volumes)
+        });
 
         if shutting_down != former.shutting_down {
             for (step, delay) in SHUTDOWN_STEPS {
                 let delay = shutting_down.then_some(delay);
-                self.cx.set_timer(Timer::Shutdown(agent.clone(), step), delay);
+                self.round.set_timer(Timer::Shutdown(agent.clone(), step), delay);
             }
             self.end_evacuation(agent);
         }
     }
 
     pub(super) fn agent_removed(&mut self, agent: &AgentId) {
-        self.cx.volumes.note_lost_agent(agent);
-        self.cx.missing_agents.agent_lost(agent);
-        self.cx.agents.set_maintenance(agent, false);
-        self.cx.images.note_agent(agent);
+        self.volumes.note_lost_agent(agent);
+        self.cluster.missing_agents.agent_lost(agent);
+        self.cluster.agents.set_maintenance(agent, false);
+        self.images.note_agent(agent);
         self.sets.forget_agent(agent);
         self.queue.forget_agent(agent);
-        self.gang_reservation.note_removed_agent(agent, &mut self.cx);
+        self.gang_reservation.note_removed_agent(agent, &mut self.round);
         self.review_demands();
         self.for_instances_on(agent, Workload::agent_lost);
 
@@ -87,8 +93,10 @@ impl Scheduler {
 
     /// Notes a sign of life, which may be the end of an outage.
     pub(super) fn agent_seen(&mut self, agent: &AgentId) {
-        for missing in self.cx.missing_agents.agent_seen(self.cx.now, agent) {
-            self.for_instances_on(&missing, Workload::await_return);
+        for missing in self.cluster.missing_agents.agent_seen(self.round.now, agent) {
+            self.for_instances_on(&missing, |workload, id, round, cluster, volumes| {
+                workload.await_return(id, round, cluster, volumes)
+            });
         }
     }
 
@@ -102,29 +110,31 @@ impl Scheduler {
         let inverse_offer = OfferId::from(&offer.id);
 
         let mut moving = BTreeSet::new();
-        self.for_instances_on(&agent, |workload, id, cx| {
-            if workload.evacuate(id, cx) {
+        self.for_instances_on(&agent, |workload, id, round, cluster, volumes| {
+            if workload.evacuate(id, round, cluster, volumes) {
                 moving.insert(id.clone());
             }
         });
 
         if moving.is_empty() {
-            self.cx.call(calls::decline_inverse_offer(&inverse_offer));
+            self.round.call(calls::decline_inverse_offer(&inverse_offer));
         } else {
-            self.cx.agents.start_drain(agent, inverse_offer, moving);
+            self.cluster.agents.start_drain(agent, inverse_offer, moving);
         }
     }
 
     pub(super) fn cancel_drains(&mut self, matches: impl Fn(&OfferId) -> bool) {
-        for agent in self.cx.agents.cancel_drains(matches) {
+        for agent in self.cluster.agents.cancel_drains(matches) {
             self.end_evacuation(&agent);
         }
     }
 
     /// Lets an agent's instances stay, unless the agent is still draining or shutting down.
     fn end_evacuation(&mut self, agent: &AgentId) {
-        if !self.cx.is_evacuating(agent) {
-            self.for_instances_on(agent, Workload::cancel_evacuation);
+        if !self.cluster.is_evacuating(agent) {
+            self.for_instances_on(agent, |workload, id, round, cluster, volumes| {
+                workload.cancel_evacuation(id, round, cluster, volumes)
+            });
         }
     }
 }

@@ -44,18 +44,18 @@ impl Scheduler {
         };
         if settings.needs_requests() {
             self.measured.by_routers.insert(id.clone());
-            self.cx.ensure_timer(Timer::Requests, REQUESTS_INTERVAL);
+            self.round.ensure_timer(Timer::Requests, REQUESTS_INTERVAL);
         }
         if settings.needs_usage() {
             self.measured.by_agents.insert(id.clone());
-            self.cx.ensure_timer(Timer::Usage, USAGE_INTERVAL);
+            self.round.ensure_timer(Timer::Usage, USAGE_INTERVAL);
         }
     }
 
     pub(super) fn ask_for_requests(&mut self) {
         for id in &self.measured.by_routers {
-            self.cx.ask(Effect::ReadRequests(id.clone()));
-            self.cx.ensure_timer(Timer::Requests, REQUESTS_INTERVAL);
+            self.round.ask(Effect::ReadRequests(id.clone()));
+            self.round.ensure_timer(Timer::Requests, REQUESTS_INTERVAL);
         }
     }
 
@@ -66,24 +66,24 @@ impl Scheduler {
         let instances = self.measured.by_agents.iter().flat_map(|id| self.instances(id));
         let ready = instances.filter(|instance| instance.is_ready());
         let agents = ready.map(|instance| instance.agent.id.clone()).collect();
-        self.cx.ask(Effect::ReadUsage(agents));
-        self.cx.ensure_timer(Timer::Usage, USAGE_INTERVAL);
+        self.round.ask(Effect::ReadUsage(agents));
+        self.round.ensure_timer(Timer::Usage, USAGE_INTERVAL);
     }
 
     pub(super) fn apply_requests(&mut self, id: &PathId, load: RequestLoad) {
         let Some(workload) = self.workloads.get_mut(id) else { return };
-        workload.record_requests(self.cx.now, load);
-        if workload.autoscale(&mut self.cx) {
-            self.cx.wakeups.add_app(id);
+        workload.record_requests(self.round.now, load);
+        if workload.autoscale(&mut self.round, &mut self.cluster) {
+            self.round.wakeups.add_app(id);
         }
     }
 
     pub(super) fn apply_usage(&mut self, usage: &Usage) {
         for id in &self.measured.by_agents {
             let Some(workload) = self.workloads.get_mut(id) else { continue };
-            workload.record_usage(self.cx.now, usage);
-            if workload.autoscale(&mut self.cx) {
-                self.cx.wakeups.add_app(id);
+            workload.record_usage(self.round.now, usage);
+            if workload.autoscale(&mut self.round, &mut self.cluster) {
+                self.round.wakeups.add_app(id);
             }
         }
     }

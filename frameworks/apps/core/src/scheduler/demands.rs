@@ -23,34 +23,48 @@ impl Scheduler {
     /// task's end and its replacement.
     pub fn take_early_calls(&mut self) -> Option<Vec<Call>> {
         // A REVIVE must follow the answers to earlier offers, because it clears their filters.
-        if self.cx.ended_endpoints.is_empty() || self.cx.answers_offers() {
+        if self.round.ended_endpoints.is_empty() || self.round.answers_offers() {
             return None;
         }
-        let revive = self.cx.engine.demands.take_revive()?;
+        let revive = self.cluster.engine.demands.take_revive()?;
 
         self.update_demands();
-        let demands = std::iter::from_fn(|| self.cx.engine.demands.poll_list(self.cx.now));
+        let demands = std::iter::from_fn(|| self.cluster.engine.demands.poll_list(self.round.now));
         Some(demands.chain([revive]).collect())
     }
 
     /// Computes the demands of the apps that have changed in this round.
     pub(super) fn update_demands(&mut self) {
-        if std::mem::take(&mut self.cx.agents.have_places_changed) && self.cx.config.preempt {
+        if std::mem::take(&mut self.cluster.agents.have_places_changed) && self.round.config.preempt
+        {
             self.review_demands();
         }
 
-        let cx = &mut self.cx;
+        let Scheduler { round, cluster, volumes, images, .. } = self;
         while let Some(id) = self.stale_demands.pop_first() {
             if let Some((need, offers)) = self.queue.get(&id).filter(|(need, _)| !need.is_delayed)
                 && let Some(workload) = self.workloads.get(&id)
-                && cx.engine.framework_id().is_some()
+                && cluster.engine.framework_id().is_some()
             {
-                let mut demands = workload.demands(need, &offers.rejections, cx);
+                let mut demands = workload.demands(
+                    need,
+                    &offers.rejections,
+                    round,
+                    cluster,
+                    volumes,
+                    images.view(),
+                );
                 let needs_all_offers = workload.needs_all_offers(need, &demands);
-                demands.extend(self.gang_reservation.demands(workload, cx));
-                cx.engine.demands.state(cx.now, &id, &need.app.role, demands, needs_all_offers);
+                demands.extend(self.gang_reservation.demands(workload, &cluster.engine));
+                cluster.engine.demands.state(
+                    round.now,
+                    &id,
+                    &need.app.role,
+                    demands,
+                    needs_all_offers,
+                );
             } else {
-                cx.engine.demands.withdraw(&id);
+                cluster.engine.demands.withdraw(&id);
             }
         }
     }
@@ -63,16 +77,25 @@ impl Scheduler {
     /// Returns false for an app that is in the queue only to watch for new agents.
     pub(super) fn lacks_resources(&self, need: &Need, offers: &OfferStatistics) -> bool {
         let Some(workload) = self.workloads.get(&need.app.id) else { return false };
-        need.count > 0 || workload.additional_demand(need, &offers.rejections, &self.cx).is_some()
+        need.count > 0
+            || workload
+                .additional_demand(
+                    need,
+                    &offers.rejections,
+                    &self.round,
+                    &self.cluster.last_restore,
+                    &self.volumes,
+                )
+                .is_some()
     }
 
     /// Asks for the usage of quotas, now and at intervals, as long as an app waits for offers.
     pub(super) fn ask_for_quotas(&mut self) {
-        if !self.cx.quotas.readers.is_empty()
+        if !self.cluster.quotas.readers.is_empty()
             || self.queue.iter().any(|(need, offers)| self.lacks_resources(need, offers))
         {
-            self.cx.needs_quotas = true;
-            self.cx.set_timer(Timer::Quotas, Some(CHECK_INTERVAL));
+            self.round.readings.quotas = true;
+            self.round.set_timer(Timer::Quotas, Some(CHECK_INTERVAL));
         }
     }
 
@@ -80,12 +103,12 @@ impl Scheduler {
     pub(super) fn review_precedence(&mut self) {
         let waiting =
             if self.gang_reservation.may_reserve() { self.preceding_tasks() } else { Vec::new() };
-        self.gang_reservation.review_precedence(waiting, &mut self.cx);
+        self.gang_reservation.review_precedence(waiting, &mut self.round, &self.cluster.quotas);
     }
 
     /// Returns the scheduler's waiting tasks that may use the resources that are kept for a gang.
     fn preceding_tasks(&self) -> Vec<(WaitOrigin, WaitingTask)> {
-        let demands = &self.cx.engine.demands;
+        let demands = &self.cluster.engine.demands;
         let shared =
             demands.shared_tasks().map(|(id, task)| (WaitOrigin::Storage(id.clone()), task));
         let mut tasks = Vec::from_iter(shared);
@@ -110,23 +133,38 @@ impl Scheduler {
     fn precedes_gang(&self, need: &Need, offers: &OfferStatistics) -> bool {
         !need.is_delayed
             && (need.unplaced.is_some() || self.lacks_resources(need, offers))
-            && self.gang_reservation.yields_to(&need.app, offers, &self.cx)
+            && self.gang_reservation.yields_to(
+                &need.app,
+                offers,
+                self.round.now,
+                &self.cluster.quotas,
+            )
     }
 
     pub(super) fn check_quotas(&mut self, quotas: Quotas) {
         // A drain must not stop an instance for room that a gang would give up.
-        let relieved = self.gang_reservation.relieve(self.cx.now, &quotas);
+        let relieved = self.gang_reservation.relieve(self.round.now, &quotas);
         for (need, offers) in self.queue.iter().filter(|(need, _)| !need.is_delayed) {
             let id = &need.app.id;
-            if self.run_queue.set_may_evict(id, gang_has_victims(&need.app, &relieved, &self.cx)) {
-                GangReservation::await_overdue(id, &self.run_queue, &mut self.cx);
+            if self
+                .run_queue
+                .set_may_evict(id, gang_has_victims(&need.app, &relieved, &self.round.config))
+            {
+                GangReservation::await_overdue(id, &self.run_queue, &mut self.round);
             }
 
             let Some(workload) = self.workloads.get_mut(id) else { continue };
-            if workload.check_quotas(need, &offers.rejections, &relieved, &mut self.cx) {
-                self.cx.wakeups.add_app(id);
+            if workload.check_quotas(
+                need,
+                &offers.rejections,
+                &relieved,
+                &mut self.round,
+                &mut self.cluster,
+                &mut self.volumes,
+            ) {
+                self.round.wakeups.add_app(id);
             }
         }
-        self.cx.wakeups.apps.extend(self.cx.quotas.set(self.cx.now, quotas));
+        self.round.wakeups.apps.extend(self.cluster.quotas.set(self.round.now, quotas));
     }
 }

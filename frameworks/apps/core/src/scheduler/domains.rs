@@ -61,7 +61,7 @@ impl Scheduler {
     ) -> Result<(), DomainError> {
         let after = self.catalog.domains.with(name, role)?;
         self.replace_domains(after, Some(name), force)?;
-        self.catalog.domains.store(name, &mut self.cx.store);
+        self.catalog.domains.store(name, &mut self.round.store);
         Ok(())
     }
 
@@ -73,7 +73,7 @@ impl Scheduler {
     ) -> Result<(), DomainError> {
         let after = self.catalog.domains.with_wildcard(settings.domain.clone())?;
         self.replace_domains(after, None, force)?;
-        self.catalog.routes.configure(settings, &mut self.cx);
+        self.catalog.routes.configure(settings, &mut self.round);
         Ok(())
     }
 
@@ -105,7 +105,7 @@ impl Scheduler {
 
         self.catalog.domains = after;
         for owner in displaced.iter().filter(|owner| owner.expires_at.is_some()) {
-            self.catalog.routes.ledger.remove(&owner.claim, &owner.role, &mut self.cx);
+            self.catalog.routes.ledger.remove(&owner.claim, &owner.role, &mut self.round);
         }
         Ok(())
     }
@@ -123,12 +123,12 @@ impl Scheduler {
         }
 
         for id in &keepers {
-            self.catalog.end_handover(id, &mut self.cx);
+            self.catalog.end_handover(id, &mut self.round);
         }
-        self.catalog.withdraw_labels(claim, &mut self.cx);
+        self.catalog.withdraw_labels(claim, &mut self.round);
         let ledger = &mut self.catalog.routes.ledger;
         for owner in Vec::from_iter(ledger.owners(claim).cloned()) {
-            ledger.remove(claim, &owner.role, &mut self.cx);
+            ledger.remove(claim, &owner.role, &mut self.round);
         }
         Ok(())
     }

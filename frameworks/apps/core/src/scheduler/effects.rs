@@ -26,7 +26,7 @@ impl Scheduler {
         match command {
             Command::DeleteVolumes(ids) => harms = self.losses_of_deleting(ids)?,
             Command::DeleteKeptVolumes(app) => {
-                harms = self.losses_of_deleting(&volume_requests::kept_of(app, &self.cx)?)?;
+                harms = self.losses_of_deleting(&volume_requests::kept_of(app, &self.volumes)?)?;
             }
             Command::Replace { app, index } => {
                 let losses = self.plan_replacement(app, *index)?.losses;
@@ -41,8 +41,14 @@ impl Scheduler {
 
     fn losses_of_deleting(&self, ids: &[VolumeId]) -> Result<Vec<Harm>, Error> {
         let mut harms = Vec::new();
-        for grant in volume_requests::ask_to_delete(ids, &BTreeSet::new(), &self.sets, &self.cx)? {
-            for volume in grant.ids().iter().filter_map(|id| self.cx.volumes.get(id)) {
+        for grant in volume_requests::ask_to_delete(
+            ids,
+            &BTreeSet::new(),
+            &self.sets,
+            &self.cluster,
+            &self.volumes,
+        )? {
+            for volume in grant.ids().iter().filter_map(|id| self.volumes.get(id)) {
                 harms.push(Harm::new(HarmKind::DataLoss, &volume.key().project, volume.loss()));
             }
         }
@@ -162,14 +168,14 @@ impl Scheduler {
         match &plan.removal {
             Some(removal) => {
                 effects.extend(removal.effects());
-                let kept = self.cx.volumes.left_within(&removal.id);
+                let kept = self.volumes.left_within(&removal.id);
                 for sentence in kept.map(|own| kept_volumes(&own.instance().app)) {
                     if !effects.contains(&sentence) {
                         effects.push(sentence);
                     }
                 }
             }
-            None => effects.extend(VolumeEffects::of(plan, &self.catalog, &self.cx.volumes)),
+            None => effects.extend(VolumeEffects::of(plan, &self.catalog, &self.volumes)),
         }
         effects.extend(self.effects_on_project(plan, force));
 
@@ -259,7 +265,7 @@ impl Scheduler {
         let known = old.map(App::plugin_volumes).unwrap_or_default();
         for PluginVolume { driver, name, .. } in app.plugin_volumes() {
             let is_known = known.iter().any(|known| known.driver == driver && known.name == name);
-            if !is_known && !self.cx.writers.has_writer(&app.role, &driver, &name) {
+            if !is_known && !self.cluster.writers.has_writer(&app.role, &driver, &name) {
                 effects.push(format!(
                     "the external volume {name} of {id} starts empty, unless its role has used it or the agents list it under existingVolumes"
                 ));
@@ -271,7 +277,7 @@ impl Scheduler {
     fn effects_on_volumes(&self, old: Option<&App>, app: &App) -> Vec<String> {
         let id = &app.id;
         let mut effects = self.effects_of_scaling(old, app);
-        if old.is_none() && self.cx.volumes.left_of(id).any(|kept| !kept.fits(app)) {
+        if old.is_none() && self.volumes.left_of(id).any(|kept| !kept.fits(app)) {
             effects.push(format!(
                 "{id} does not get its kept volumes, because they have another role or other names"
             ));
@@ -310,7 +316,7 @@ impl Scheduler {
             keeping = workload.keeping();
         }
 
-        for kept in volumes_to_reclaim(app, &self.cx.volumes, &keeping, added) {
+        for kept in volumes_to_reclaim(app, &self.volumes, &keeping, added) {
             let host = kept.first().agent().name();
             effects.push(format!(
                 "{id} gets its kept volumes on {host} back, for instance {}",

@@ -20,7 +20,8 @@ use mezzo_toolkit::AgentProfile;
 use mezzo_types::Now;
 
 use super::Scheduler;
-use crate::context::Context;
+use crate::cluster::InstanceEngine;
+use crate::round::Round;
 use crate::store::{Table, Unreadable};
 use crate::stray_instance::StrayInstance;
 use crate::workload::{Workload, counted};
@@ -35,57 +36,60 @@ impl Scheduler {
     /// Returns whether the masters were restored so recently that agents with unknown tasks may
     /// still return.
     pub fn is_recovering(&self, now: Now) -> bool {
-        self.cx.engine.search.recovery(now) != Recovery::Over
+        self.cluster.engine.search.recovery(now) != Recovery::Over
     }
 
     /// Returns whether tasks may run that the records lack, and that this leader has yet to find.
     /// Strays are not stored, so each leader looks for them again.
     pub fn may_have_unseen_strays(&self) -> bool {
-        let cx = &self.cx;
-        !cx.has_all_agents && (cx.last_restore.time().is_some() || !cx.engine.holds.is_empty())
+        let Scheduler { cluster, .. } = self;
+        !cluster.has_all_agents
+            && (cluster.last_restore.time().is_some() || !cluster.engine.holds.is_empty())
     }
 
     pub fn is_held(&self, app: &PathId) -> bool {
-        self.cx.engine.holds.contains(app)
+        self.cluster.engine.holds.contains(app)
     }
 
     /// Returns the held apps, including the apps that have tasks but no definition.
     pub fn held(&self) -> impl Iterator<Item = Held> {
-        let holds = self.cx.engine.holds.iter();
+        let holds = self.cluster.engine.holds.iter();
         holds.map(|(id, hold)| Held { id: id.clone(), reason: self.describe_hold(id, hold) })
     }
 
     /// Returns the agents and the host ports of an app's running tasks that belong to no instance.
     pub fn strays(&self, app: &PathId) -> impl Iterator<Item = (&AgentProfile, &[u16])> + use<'_> {
-        let strays = StrayInstance::all(app, &self.cx.engine.holds).into_values();
+        let strays = StrayInstance::all(app, &self.cluster.engine.holds).into_values();
         let locations = strays.filter_map(|stray| stray.location);
         locations.map(|location| (&location.agent, &location.ports[..]))
     }
 
     /// Returns one sentence for each effect of [`Command::Adopt`](crate::Command::Adopt).
     pub fn plan_adoption(&self, id: &PathId) -> Result<Vec<String>, Error> {
-        let hold = self.cx.engine.holds.get(id).ok_or_else(|| Error::NotHeld(id.clone()))?;
+        let hold = self.cluster.engine.holds.get(id).ok_or_else(|| Error::NotHeld(id.clone()))?;
         let app = self.catalog.app(id).ok_or_else(|| Error::Undefined(id.clone()))?;
 
-        let definition = if hold.is_from_backup() && self.cx.last_restore.time() > Some(app.version)
-        {
-            "the definition from the backup, which lacks any later changes"
-        } else {
-            "the stored definition"
-        };
+        let definition =
+            if hold.is_from_backup() && self.cluster.last_restore.time() > Some(app.version) {
+                "the definition from the backup, which lacks any later changes"
+            } else {
+                "the stored definition"
+            };
         let mut steps = vec![format!("end the hold, and use {definition}")];
         steps.extend(
             hold.unreadable().iter().map(|key| format!("delete the unreadable record '{key}'")),
         );
 
         if let Some(workload) = self.workloads.get(id) {
-            let strays = StrayInstance::all(id, &self.cx.engine.holds);
-            let misfit = strays.iter().find_map(|(id, stray)| workload.misfit(id, stray, &self.cx));
+            let strays = StrayInstance::all(id, &self.cluster.engine.holds);
+            let misfit = strays.iter().find_map(|(id, stray)| {
+                workload.misfit(id, stray, &self.cluster.engine, &self.volumes)
+            });
             if let Some(misfit) = misfit.or_else(|| workload.rival_volumes()) {
                 return Err(Error::NotAdoptable(id.clone(), misfit));
             }
             steps.extend(workload.adoption_steps());
-            steps.extend(workload.volume_doubts(&self.cx));
+            steps.extend(workload.volume_doubts(&self.cluster, &self.volumes));
         }
 
         Ok(steps.into_iter().map(|step| format!("{id}: {step}")).collect())
@@ -96,15 +100,23 @@ impl Scheduler {
         let app = self.catalog.app(id).ok_or_else(|| Error::Undefined(id.clone()))?.clone();
 
         // The stored workload may be older than the definition.
-        self.workloads.define(&app, &Transition::default(), &mut self.cx);
+        self.workloads.define(
+            &app,
+            &Transition::default(),
+            &mut self.round,
+            &mut self.cluster,
+            &mut self.volumes,
+        );
         self.add_strays(id);
         self.plan_adoption(id)?;
 
         self.end_hold(id);
-        self.workloads.change(id, |workload| workload.adopt(&mut self.cx));
+        self.workloads.change(id, |workload| {
+            workload.adopt(&mut self.round, &mut self.cluster, &mut self.volumes)
+        });
 
         if self.deployments.of(id).is_none() {
-            self.begin_deployment(Plan::follow(&app, self.cx.time()));
+            self.begin_deployment(Plan::follow(&app, self.round.time()));
         }
         Ok(())
     }
@@ -122,31 +134,31 @@ impl Scheduler {
 
     /// Ends the hold of an app that a user removes.
     pub(super) fn kill_strays(&mut self, id: &PathId) {
-        self.cx.engine.kill_strays(id);
+        self.cluster.engine.kill_strays(id);
         self.end_hold(id);
     }
 
     /// Ends a hold on a user's request, and deletes the app's unreadable records.
     fn end_hold(&mut self, id: &PathId) {
-        let hold = self.cx.engine.end_hold(self.cx.now, id).unwrap_or_default();
+        let hold = self.cluster.engine.end_hold(self.round.now, id).unwrap_or_default();
         for key in hold.unreadable() {
-            self.cx.store.discard(key);
+            self.round.store.discard(key);
         }
-        self.cx.volumes.store_again(id);
-        self.cx.store.delete(Table::Holds, id);
-        self.cx.changed_endpoints.insert(id.clone());
+        self.volumes.store_again(id);
+        self.round.store.delete(Table::Holds, id);
+        self.round.changed_endpoints.insert(id.clone());
     }
 
     /// Holds all apps after a restore of the masters.
     pub(super) fn hold_all(&mut self) {
-        let cx = &mut self.cx;
-        cx.last_restore.begin(cx.time(), &mut cx.ids, &mut cx.store);
-        cx.volumes.distrust();
+        let Scheduler { round, cluster, volumes, .. } = self;
+        cluster.last_restore.begin(round.time(), &mut round.ids, &mut round.store);
+        volumes.distrust();
         for app in self.catalog.apps(&PathId::root()) {
-            hold_for_backup(&app.id, cx);
+            hold_for_backup(&app.id, round, &mut cluster.engine);
         }
         for workload in self.workloads.iter_mut() {
-            workload.distrust(cx);
+            workload.distrust(round, cluster, volumes);
         }
 
         let (operations, mut parts) = self.operations_mut();
@@ -164,21 +176,31 @@ impl Scheduler {
                 _ => BTreeSet::from_iter(record.app()),
             };
             if record.table == Table::Plans && apps.is_empty() {
-                self.cx.store.discard(&record.key);
+                self.round.store.discard(&record.key);
             }
             for app in apps {
-                self.cx.store.protect(&record.key);
-                self.cx.engine.hold(self.cx.now, &app, Doubt::Unreadable(record.key.clone()));
+                self.round.store.protect(&record.key);
+                self.cluster.engine.hold(
+                    self.round.now,
+                    &app,
+                    Doubt::Unreadable(record.key.clone()),
+                );
             }
             self.unreadable.push(record.error);
         }
 
         // The instances of such an app can get requests only as part of a workload.
         let incomplete =
-            self.cx.engine.holds.iter().filter(|(_, hold)| !hold.unreadable().is_empty());
+            self.cluster.engine.holds.iter().filter(|(_, hold)| !hold.unreadable().is_empty());
         for app in Vec::from_iter(incomplete.filter_map(|(id, _)| self.catalog.app(id))) {
             if self.workloads.get(&app.id).is_none_or(Workload::is_removed) {
-                self.workloads.define(app, &Transition::default(), &mut self.cx);
+                self.workloads.define(
+                    app,
+                    &Transition::default(),
+                    &mut self.round,
+                    &mut self.cluster,
+                    &mut self.volumes,
+                );
             }
         }
         Ok(())
@@ -216,39 +238,41 @@ impl Scheduler {
             Some(workload) => workload.matches_tasks(),
             None => self.catalog.app(id).is_none(),
         };
-        if !self.cx.engine.review_hold(self.cx.now, id, matches_tasks) {
+        if !self.cluster.engine.review_hold(self.round.now, id, matches_tasks) {
             return true;
         }
 
-        self.cx.store.delete(Table::Holds, id);
-        self.cx.changed_endpoints.insert(id.clone());
-        self.workloads.change(id, |workload| workload.resume(&mut self.cx));
+        self.round.store.delete(Table::Holds, id);
+        self.round.changed_endpoints.insert(id.clone());
+        self.workloads.change(id, |workload| {
+            workload.resume(&mut self.round, &mut self.cluster, &mut self.volumes)
+        });
         false
     }
 
     fn add_strays(&mut self, app: &PathId) {
-        let cx = &mut self.cx;
+        let Scheduler { round, cluster, volumes, .. } = self;
         let Some(workload) = self.workloads.get_mut(app).filter(|found| !found.is_removed()) else {
             return;
         };
 
-        if cx.engine.holds.strays(app).all(|(_, stray)| stray.location.is_none()) {
+        if cluster.engine.holds.strays(app).all(|(_, stray)| stray.location.is_none()) {
             return;
         }
 
         let mut fitting = Vec::new();
-        for (id, stray) in StrayInstance::all(app, &cx.engine.holds) {
-            if workload.misfit(&id, &stray, cx).is_none() {
+        for (id, stray) in StrayInstance::all(app, &cluster.engine.holds) {
+            if workload.misfit(&id, &stray, &cluster.engine, volumes).is_none() {
                 fitting.push((id, Vec::from_iter(stray.statuses.into_keys().cloned())));
             }
         }
 
         // A version that can read the records needs no hold.
-        if !fitting.is_empty() && !cx.has_unreadable_records(app) {
-            hold_for_backup(app, cx);
+        if !fitting.is_empty() && !cluster.has_unreadable_records(app) {
+            hold_for_backup(app, round, &mut cluster.engine);
         }
         for (id, tasks) in fitting {
-            workload.add_stray(&id, &tasks, cx);
+            workload.add_stray(&id, &tasks, round, cluster, volumes);
         }
     }
 
@@ -262,7 +286,7 @@ impl Scheduler {
 
         let unconfirmed = self.workloads.get(id).map_or(0, Workload::unconfirmed);
         if self.catalog.app(id).is_none() {
-            let count = self.cx.engine.holds.strays(id).count();
+            let count = self.cluster.engine.holds.strays(id).count();
             let strays = counted(count as u32, "task");
             format!(
                 "held, because the backup has no definition for its {strays}; apply the definition and run `mezzo app adopt`, or remove the app, which kills its tasks"
@@ -279,7 +303,7 @@ impl Scheduler {
 }
 
 /// Holds an app, also under later leaders, until its tasks match its records.
-fn hold_for_backup(app: &PathId, cx: &mut Context) {
-    cx.store.put(Table::Holds, app, app);
-    cx.engine.hold(cx.now, app, Doubt::Backup);
+fn hold_for_backup(app: &PathId, round: &mut Round, engine: &mut InstanceEngine) {
+    round.store.put(Table::Holds, app, app);
+    engine.hold(round.now, app, Doubt::Backup);
 }

@@ -16,15 +16,15 @@ impl Scheduler {
             require(workload.versions().all(is_stored), app, "each version in use must be stored")?;
         }
 
-        self.cx.volumes.check_invariants().map_err(|(app, rule)| Violation { app, rule })?;
+        self.volumes.check_invariants().map_err(|(app, rule)| Violation { app, rule })?;
         self.check_volumes()
     }
 
     /// Compares the records of volumes with the instances, and with the engine.
     fn check_volumes(&self) -> Result<(), Violation> {
-        for volume in self.cx.volumes.within(&PathId::root()) {
+        for volume in self.volumes.within(&PathId::root()) {
             let owner = &volume.key().project;
-            let is_safe = self.cx.engine.deletion(&ReservationId::of_volume(volume)).is_none();
+            let is_safe = self.cluster.engine.deletion(&ReservationId::of_volume(volume)).is_none();
             require(is_safe, owner, "a volume must lose its record before its data")?;
 
             let instance = volume.reservation().and_then(|id| self.workloads.instance(&id));
@@ -37,7 +37,7 @@ impl Scheduler {
 
         for instance in self.workloads.iter().flat_map(|workload| workload.instances()) {
             let mut ids = instance.volumes.iter().map(|id| id.parse());
-            let is_recorded = ids.all(|id| id.is_ok_and(|id| self.cx.volumes.get(&id).is_some()));
+            let is_recorded = ids.all(|id| id.is_ok_and(|id| self.volumes.get(&id).is_some()));
             require(is_recorded, &instance.id.app, "each volume must have a record")?;
         }
         Ok(())

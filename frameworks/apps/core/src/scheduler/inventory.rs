@@ -11,7 +11,6 @@ use mezzo_toolkit::AgentProfile;
 use mezzo_types::{AgentId, Resource, Resources, TaskId};
 
 use super::Scheduler;
-use crate::context::Context;
 use crate::offer::found_volumes;
 use crate::{Goal, InstanceId};
 
@@ -36,17 +35,17 @@ impl Scheduler {
     /// running.
     pub(super) fn is_stray(&self, id: &InstanceId, task: &TaskId) -> bool {
         let stored = self.workloads.instance(id).map(|instance| instance.task.incarnation);
-        let stored = stored.or(self.cx.volumes.left_by(id).map(|kept| kept.former().incarnation));
-        let stored = stored.or(self.cx.last_restore.abandoned(id));
+        let stored = stored.or(self.volumes.left_by(id).map(|kept| kept.former().incarnation));
+        let stored = stored.or(self.cluster.last_restore.abandoned(id));
         let incarnation = InstanceId::split_task(task).map(|(_, incarnation)| incarnation);
-        let is_removed = stored.is_none() && self.cx.engine.deletion(&id.into()).is_some();
-        self.cx.may_lack(id) && incarnation > stored && !is_removed
+        let is_removed = stored.is_none() && self.cluster.engine.deletion(&id.into()).is_some();
+        self.cluster.may_lack(id) && incarnation > stored && !is_removed
     }
 
     pub(super) fn take_inventory(&mut self, state: GetState) {
         let Some(framework) = self.framework_id().cloned() else { return };
         let listed = state.get_agents.unwrap_or_default();
-        self.cx.has_all_agents =
+        self.cluster.has_all_agents =
             listed.recovered_agents.is_empty() && listed.unreachable_agents.is_empty();
 
         let mut agents = BTreeMap::new();
@@ -56,13 +55,13 @@ impl Scheduler {
                 agents.insert(profile.id.clone(), profile);
             }
         }
-        let cx = &mut self.cx;
-        if cx.last_restore.lacks_agents()
-            && cx.has_all_agents
-            && cx.engine.search.recovery(cx.now) != Recovery::JustBegun
+        let Scheduler { round, cluster, .. } = self;
+        if cluster.last_restore.lacks_agents()
+            && cluster.has_all_agents
+            && cluster.engine.search.recovery(round.now) != Recovery::JustBegun
         {
-            cx.last_restore.note_all_agents(&mut cx.store);
-            cx.wakeups.all_waiting = true;
+            cluster.last_restore.note_all_agents(&mut round.store);
+            round.wakeups.all_waiting = true;
             self.review_demands();
             self.sets.retry();
         }
@@ -101,7 +100,7 @@ impl Scheduler {
         self.set_strays(by_agent);
         for agent in agents.keys() {
             let given_up = given_up.remove(agent).unwrap_or_default();
-            self.cx.volumes.note_inventory(agent, &given_up);
+            self.volumes.note_inventory(agent, &given_up);
         }
 
         // The ports and volumes of a pod belong to its executor.
@@ -119,22 +118,22 @@ impl Scheduler {
             let Some(agent) = agent else { continue };
             let location = Arc::new(Location { agent, ports, resources });
             for task in &tasks {
-                self.cx.engine.holds.locate_stray(&id.app, task, location.clone());
+                self.cluster.engine.holds.locate_stray(&id.app, task, location.clone());
             }
-            self.cx.changed_endpoints.insert(id.app);
+            self.round.changed_endpoints.insert(id.app);
         }
 
-        self.cx.needs_inventory = false;
+        self.round.readings.inventory = false;
         // A task that the master does not list has usually ended, and its last update was lost with
         // the backup.
-        self.cx.engine.reconcile_strays(self.cx.now, |stray| stray.location.is_none());
+        self.cluster.engine.reconcile_strays(self.round.now, |stray| stray.location.is_none());
     }
 
     /// Asks again for the offers that the former strays may have made useless.
     fn set_strays(&mut self, strays: Strays) {
-        if self.cx.volumes.set_strays(strays) {
+        if self.volumes.set_strays(strays) {
             for (need, _) in self.queue.iter().filter(|(need, _)| need.app.has_mounts()) {
-                self.cx.wakeups.add_role(&need.app.role);
+                self.round.wakeups.add_role(&need.app.role);
             }
         }
     }
@@ -143,7 +142,7 @@ impl Scheduler {
     /// possible.
     fn profile_of(&self, info: v1::AgentInfo) -> Option<AgentProfile> {
         let mut profile = AgentProfile::of_info(info)?;
-        let neighbours = self.cx.agents.instances(&profile.id);
+        let neighbours = self.cluster.agents.instances(&profile.id);
         let stored = neighbours.iter().find_map(|id| self.workloads.instance(id)?.agent.ip);
         profile.ip = stored.or(profile.ip);
         Some(profile)
@@ -152,20 +151,20 @@ impl Scheduler {
     /// Records the volumes that the records lack, so that their apps do not start on empty volumes.
     fn keep_unknown_volumes(&mut self, agent: &AgentProfile, resources: &[v1::Resource]) {
         let resources = Vec::from_iter(resources.iter().flat_map(Resource::from_proto));
-        let mut found = found_volumes(resources.iter(), &self.cx);
+        let mut found = found_volumes(resources.iter(), &self.cluster.engine);
 
         // The scheduler has given up any other instance by itself.
         let may_lack = |id: InstanceId| {
-            self.cx.may_lack(&id)
+            self.cluster.may_lack(&id)
                 && self.workloads.instance(&id).is_none()
-                && self.cx.engine.deletion(&(&id).into()).is_none()
+                && self.cluster.engine.deletion(&(&id).into()).is_none()
         };
         found.retain(|FoundVolume { id, .. }| {
-            self.cx.volumes.get(id).is_some() || id.instance().is_none_or(may_lack)
+            self.volumes.get(id).is_some() || id.instance().is_none_or(may_lack)
         });
 
-        let Context { volumes, engine, .. } = &mut self.cx;
-        volumes.observe(agent, &found, |id| engine.deletion(&id.into()).is_none());
+        let engine = &self.cluster.engine;
+        self.volumes.observe(agent, &found, |id| engine.deletion(&id.into()).is_none());
     }
 }
 

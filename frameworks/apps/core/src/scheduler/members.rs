@@ -67,7 +67,7 @@ impl Scheduler {
     }
 
     fn stray_members(&self, id: &PathId) -> Vec<Member<'_>> {
-        let strays = StrayInstance::all(id, &self.cx.engine.holds).into_iter();
+        let strays = StrayInstance::all(id, &self.cluster.engine.holds).into_iter();
         let members = strays.filter_map(|(instance, stray)| {
             let mut tasks = stray.statuses.iter();
             let (&task_id, _) =

@@ -9,7 +9,9 @@ use crate::plan::{Draft, Plan, add_conditions};
 impl Scheduler {
     pub(super) fn complete_migration(&mut self) {
         for id in Vec::from_iter(self.workloads.iter().map(|workload| workload.id().clone())) {
-            self.workloads.change(&id, |workload| workload.complete_record(&mut self.cx));
+            self.workloads.change(&id, |workload| {
+                workload.complete_record(&mut self.round, &mut self.cluster.peerings)
+            });
         }
 
         self.review_apps_with_problems();
@@ -18,18 +20,18 @@ impl Scheduler {
 
     /// Release 0.2 has no journal, and may have removed these apps.
     fn review_apps_with_problems(&mut self) {
-        for subject in self.cx.journal.open_problems().map(|entry| &entry.subject) {
+        for subject in self.round.journal.open_problems().map(|entry| &entry.subject) {
             if matches!(subject.kind, SubjectKind::App | SubjectKind::Job)
                 && let Ok(id) = subject.name.parse()
             {
-                self.cx.wakeups.add_app(&id);
+                self.round.wakeups.add_app(&id);
             }
         }
     }
 
     /// A plan of release 0.2 has ordered its apps by steps, and may not have reached all of them.
     fn order_stored_plans(&mut self) {
-        let draft = Draft::new(&self.catalog, &self.cx.config, self.cx.time());
+        let draft = Draft::new(&self.catalog, &self.round.config, self.round.time());
         let stored = self.deployments.iter().map(|stored| Plan::clone(stored.plan()));
         let mut plans = Vec::from_iter(stored);
         for plan in &mut plans {

@@ -54,7 +54,7 @@ impl Scheduler {
 
     /// Returns the names of a definition, without their addresses, which only the master knows.
     pub fn name_statuses(&self, app: &App) -> Vec<NameStatus> {
-        let framework = &self.cx.config.framework_name;
+        let framework = &self.round.config.framework_name;
         let mut statuses = Vec::new();
         if self.has_cluster_network()
             && app.joins_cluster()
@@ -91,7 +91,7 @@ impl Scheduler {
         if peers.is_empty() && app.is_some_and(|app| !app.joins_cluster()) {
             return Vec::new();
         }
-        let Some(names) = AppNames::new(id, &self.cx.config.framework_name) else {
+        let Some(names) = AppNames::new(id, &self.round.config.framework_name) else {
             return Vec::new();
         };
 
@@ -150,7 +150,7 @@ impl Scheduler {
             hosts.entry(host).or_default().push(StablePort { number: port.into(), backends });
         }
         let names = hosts.into_iter().map(|(host, ports)| ClusterName {
-            name: host.qualified(&self.cx.config.framework_name),
+            name: host.qualified(&self.round.config.framework_name),
             stable: true,
             ports,
             ..ClusterName::default()

@@ -30,15 +30,15 @@ impl Scheduler {
         if settings.is_some() != self.has_cluster_network() {
             let root = PathId::root();
             let defined = self.catalog.apps(&root).map(|app| &app.id);
-            let held = self.cx.engine.holds.iter().map(|(id, _)| id);
-            self.cx.changed_endpoints.extend(defined.chain(held).cloned());
+            let held = self.cluster.engine.holds.iter().map(|(id, _)| id);
+            self.round.changed_endpoints.extend(defined.chain(held).cloned());
         }
-        self.cx.network = settings;
+        self.cluster.network = settings;
     }
 
     /// Returns whether the cluster network is on.
     pub fn has_cluster_network(&self) -> bool {
-        self.cx.network.is_some()
+        self.cluster.network.is_some()
     }
 
     pub(super) fn check_network(&self, plan: &Plan) -> Result<(), Invalid> {
@@ -74,7 +74,7 @@ impl Scheduler {
             return Ok(());
         }
 
-        if old.is_none() && AppNames::new(id, &self.cx.config.framework_name).is_none() {
+        if old.is_none() && AppNames::new(id, &self.round.config.framework_name).is_none() {
             let message = format!("'{id}' is too long for a DNS name; use at most 63 characters");
             return Err(Invalid::at("/id", message));
         }
@@ -121,7 +121,7 @@ impl Scheduler {
     }
 
     fn allows_vip_host(&self, host: &VipHost) -> bool {
-        let (VipHost::Address(address), Some(settings)) = (host, &self.cx.network) else {
+        let (VipHost::Address(address), Some(settings)) = (host, &self.cluster.network) else {
             return true;
         };
         let mut ranges = settings.vip_ranges.iter().flat_map(|range| parse_address_range(range));
@@ -154,7 +154,7 @@ impl Scheduler {
     }
 
     fn check_address_shares(&self, plan: &Plan) -> Result<(), Invalid> {
-        let Some(settings) = &self.cx.network else { return Ok(()) };
+        let Some(settings) = &self.cluster.network else { return Ok(()) };
         let Ok(range) = parse_address_range(&settings.stable_range) else { return Ok(()) };
         let limit = range.hosts().count() * TENANT_ADDRESS_PERCENT / 100;
 

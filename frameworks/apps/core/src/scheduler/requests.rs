@@ -8,25 +8,28 @@ use mezzo_apps_model::backup::Operation;
 use mezzo_apps_model::built::{KeepImage, KeptImage};
 use mezzo_apps_model::project::Outcome;
 use mezzo_apps_model::{App, Definitions, Invalid, PathId};
+use mezzo_apps_volumes::Volumes;
 use mezzo_builds::BuiltImage;
 use mezzo_harms::Confirmation;
 use mezzo_types::Now;
 
-use super::{Scheduler, may_return};
+use super::Scheduler;
+use super::images::may_return;
 use crate::chronicle::changes;
 use crate::chronicle::commands::Description;
-use crate::context::Context;
+use crate::cluster::Cluster;
 use crate::instance::Phase;
 use crate::plan::{
     Basis, CarryOver, Draft, Harms, ImageChoice, MissingImage, ProjectMounts, ReleasePlan, Removal,
 };
 use crate::projects::ReleaseRecord;
-use crate::volume_requests;
+use crate::round::Round;
 use crate::workload::Workload;
 use crate::{
     Change, Command, DeploymentId, Error, Event, Goal, ImageError, Immovable, Instance, InstanceId,
     OperationPlan, OperationRequest, Plan, Request, RunningDeployment, Source, Transition,
 };
+use crate::{VolumeId, volume_requests};
 
 impl Scheduler {
     /// Validates a change and returns its effects, without changing anything. [`Plan::pin_secrets`]
@@ -44,7 +47,7 @@ impl Scheduler {
         request: &Request,
         may_view_role: &dyn Fn(&str) -> bool,
     ) -> Result<Plan, Error> {
-        let mut draft = Draft::new(&self.catalog, &self.cx.config, now.into());
+        let mut draft = Draft::new(&self.catalog, &self.round.config, now.into());
         draft.may_view_role = may_view_role;
         let mut release = ReleasePlan::new(request)?;
         release.is_restart = matches!(change, Change::Restart(_));
@@ -65,8 +68,16 @@ impl Scheduler {
             Change::RemoveApp(id) => draft.remove_app(&id)?,
             Change::RemoveGroup(id) => draft.remove_group(&id)?,
             Change::Remove { id, deletes_data } => {
-                let Scheduler { projects, sets, cx, .. } = self;
-                removal = Some(Removal::plan(id, deletes_data, &mut draft, projects, sets, cx)?);
+                let Scheduler { projects, sets, cluster, volumes, .. } = self;
+                removal = Some(Removal::plan(
+                    id,
+                    deletes_data,
+                    &mut draft,
+                    projects,
+                    sets,
+                    cluster,
+                    volumes,
+                )?);
             }
             Change::Restart(ids) => self.restart(&mut draft, &ids)?,
             Change::ScaleGroup(id, factor) => draft.scale_group(&id, factor)?,
@@ -112,9 +123,9 @@ impl Scheduler {
         plan.removal = removal;
         plan.warnings.extend(warnings);
 
-        let Scheduler { catalog, projects, workloads, cx, .. } = self;
+        let Scheduler { catalog, projects, workloads, cluster, volumes, .. } = self;
         let harms = Harms { plan: &plan, request, catalog, projects, workloads, may_view_role };
-        plan.harms = harms.list(cx);
+        plan.harms = harms.list(cluster, volumes);
         Ok(plan)
     }
 
@@ -128,17 +139,17 @@ impl Scheduler {
         for app in draft.apps.values().flatten() {
             self.check_remaining_replicas(app)?;
         }
-        CarryOver::keep_per_replica(&mut draft, &self.cx.volumes);
+        CarryOver::keep_per_replica(&mut draft, &self.volumes);
 
-        let mut missing = MissingImage::find_all(&draft, self.cx.images.view())?;
+        let mut missing = MissingImage::find_all(&draft, self.images.view())?;
         let mut images = ImageChoice::make(&mut draft, request, &release.pruned, &self.workloads)?;
-        images.add_holders(self.cx.images.view());
+        images.add_holders(self.images.view());
         if request.saved_images.is_some() {
             images.warnings.extend(missing.drain(..).map(|missing| missing.warning()));
         }
 
         if request.source == Source::File {
-            Basis::repeat_outdated(&mut draft, &self.workloads, &self.cx);
+            Basis::repeat_outdated(&mut draft, &self.workloads, &self.volumes);
         }
         let stays = Vec::from_iter(release.stayed.values().cloned());
         let mut plan = self.finish(draft, release)?;
@@ -250,12 +261,12 @@ impl Scheduler {
         id: &PathId,
         author: Option<&str>,
     ) -> Result<DeploymentId, Error> {
-        self.cx.now = now;
+        self.round.now = now;
         let description =
-            Description::of(&Command::Promote(id.clone()), &self.deployments, &self.cx.volumes);
+            Description::of(&Command::Promote(id.clone()), &self.deployments, &self.volumes);
         let deployment = self.end_wait(id)?;
 
-        description.record(author, &self.catalog, &mut self.cx);
+        description.record(author, &self.catalog, &mut self.round);
         self.settle();
         Ok(deployment)
     }
@@ -264,16 +275,16 @@ impl Scheduler {
         let app = self.catalog.app(id).ok_or_else(|| Error::UnknownApp(id.clone()))?.clone();
         let releases = self.workloads.get(id).map(Workload::releases);
         if releases.is_some_and(|releases| releases.conditions.are_limiting()) {
-            self.workloads.promote(id, &mut self.cx);
+            self.workloads.promote(id, &mut self.round, &mut self.cluster.peerings);
         } else if self.catalog.handovers.awaited_by(id).is_some() {
-            self.catalog.end_handover(id, &mut self.cx);
+            self.catalog.end_handover(id, &mut self.round);
         } else {
             return Err(Error::NothingToPromote(id.clone()));
         }
 
         Ok(match self.deployments.of(id) {
             Some(running) => running.plan().id,
-            None => self.begin_deployment(Plan::follow(&app, self.cx.time())),
+            None => self.begin_deployment(Plan::follow(&app, self.round.time())),
         })
     }
 
@@ -281,13 +292,13 @@ impl Scheduler {
     /// the deployments that have locked them, and confirms the harms of a request to `/v2`. The
     /// scheduler must not have changed since [`plan`](Self::plan).
     pub fn deploy(&mut self, now: Now, plan: Plan, force: bool) -> Result<Arc<Plan>, Error> {
-        self.cx.now = now;
+        self.round.now = now;
         plan.check_images()?;
 
         let conflicts = self.conflicts(&plan);
         let only_joins = plan.apps.keys().all(|id| self.deployments.of(id).is_some());
-        let Scheduler { catalog, deployments, projects, workloads, cx, .. } = self;
-        catalog.purge_removed(cx, |id| may_return(id, workloads, deployments, projects));
+        let Scheduler { catalog, deployments, projects, workloads, round, .. } = self;
+        catalog.purge_removed(round, |id| may_return(id, workloads, deployments, projects));
 
         if !force && let Some(record) = self.blocking_release(&plan) {
             let author = record.release.author.clone();
@@ -333,10 +344,19 @@ impl Scheduler {
         let ids = Vec::from_iter(plan.deleted_volumes().iter().map(|volume| volume.id().clone()));
         let author = plan.release.as_ref().and_then(|release| release.author.as_deref());
 
-        let description = Description::of_volumes(&ids, "deleted", &self.cx.volumes);
+        let description = Description::of_volumes(&ids, "deleted", &self.volumes);
         let leaving = plan.apps.keys().cloned().collect();
-        if volume_requests::delete(&ids, &leaving, &self.sets, &mut self.cx).is_ok() {
-            description.record(author, &self.catalog, &mut self.cx);
+        if volume_requests::delete(
+            &ids,
+            &leaving,
+            &self.sets,
+            &mut self.round.store,
+            &mut self.cluster,
+            &mut self.volumes,
+        )
+        .is_ok()
+        {
+            description.record(author, &self.catalog, &mut self.round);
         }
         self.settle();
     }
@@ -349,67 +369,60 @@ impl Scheduler {
         author: Option<&str>,
         confirmation: &Confirmation,
     ) -> Result<Vec<PathId>, Error> {
-        self.cx.now = now;
+        self.round.now = now;
         confirmation.check(&self.harms_of(&command)?)?;
-        let description = Description::of(&command, &self.deployments, &self.cx.volumes);
+        let description = Description::of(&command, &self.deployments, &self.volumes);
 
         match command {
             Command::Cancel(id) => self.cancel(id)?,
             Command::Adopt(id) => self.adopt(&id)?,
             Command::Discard(id) => self.discard(&id)?,
             Command::DeleteKeptVolumes(app) => {
-                let ids = volume_requests::kept_of(&app, &self.cx)?;
-                volume_requests::delete(&ids, &BTreeSet::new(), &self.sets, &mut self.cx)?;
+                self.delete_volumes(&volume_requests::kept_of(&app, &self.volumes)?)?;
             }
-            Command::DeleteVolumes(ids) => {
-                volume_requests::delete(&ids, &BTreeSet::new(), &self.sets, &mut self.cx)?;
-            }
+            Command::DeleteVolumes(ids) => self.delete_volumes(&ids)?,
             Command::KeepVolumes(ids, listing) => {
-                let Scheduler { sets, workloads, cx, .. } = self;
-                volume_requests::choose(&ids, &listing, sets, workloads, cx)?;
+                let Scheduler { sets, workloads, round, cluster, volumes, .. } = self;
+                volume_requests::choose(&ids, &listing, sets, workloads, round, cluster, volumes)?;
             }
             Command::Replace { app, index } => {
                 let replacement = self.plan_replacement(&app, index)?;
-                replacement.carry_out(&self.sets, &mut self.workloads, &mut self.cx);
+                let Scheduler { sets, workloads, round, cluster, volumes, .. } = self;
+                replacement.carry_out(sets, workloads, round, cluster, volumes);
             }
-            Command::Kill { instances, wipe } => {
-                for id in &instances {
-                    let has_task = self.existing_instance(id)?.has_confirmed_task();
-                    if wipe {
-                        drop(self.cx.grants().for_wipe(id, has_task)?);
-                    }
-                }
-                for id in instances {
-                    self.workloads
-                        .change(&id.app, |workload| workload.kill(&id, wipe, &mut self.cx));
-                }
-            }
+            Command::Kill { instances, wipe } => self.kill(&instances, wipe)?,
             Command::Assign { name, role, force } => self.assign(&name, role, force)?,
             Command::Free { claim, force } => self.free(&claim, force)?,
             Command::ConfigureRouters { settings, force } => {
                 self.configure_routers(settings, force)?
             }
             Command::ResetDelay(id) => {
-                self.command(&id, Workload::reset_failures)?;
+                self.command(&id, |app, round, _, _| app.reset_failures(round))?;
             }
             Command::Promote(id) => _ = self.end_wait(&id)?,
             Command::Rebalance(id) => {
                 let outcome = match self.deployments.of(&id) {
                     Some(_) => Err(Immovable::Deploying),
-                    None => {
-                        self.command(&id, Workload::rebalance)?.unwrap_or(Err(Immovable::Unsettled))
-                    }
+                    None => self
+                        .command(&id, |app, round, cluster, _| {
+                            app.rebalance(round, &cluster.engine)
+                        })?
+                        .unwrap_or(Err(Immovable::Unsettled)),
                 };
                 outcome.map_err(|reason| Error::NotRebalanceable(id, reason))?;
             }
             Command::StartRun(id, request) => self.start_run(id, request)?,
             Command::StopRun(id, number) => {
-                let outcome = self.command(&id, |job, cx| job.stop_run(number, cx))?;
+                let outcome = self.command(&id, |job, round, cluster, volumes| {
+                    job.stop_run(number, round, cluster, volumes)
+                })?;
                 outcome.ok_or(Error::NotAJob(id))??;
             }
-            Command::KeepAlive(id) => _ = self.command(&id, |job, cx| job.keep_alive(cx))?,
+            Command::KeepAlive(id) => {
+                _ = self.command(&id, |job, round, _, _| job.keep_alive(round))?
+            }
             Command::RemoveBackupStorage(role) => {
-                self.operations.remove_storage(&role, author, &mut self.cx)?;
+                self.operations.remove_storage(&role, author, &mut self.round)?;
             }
             Command::ContinueCopy(id) => self.operations.continue_copy(&id)?,
             Command::ConfirmCopy(id) => {
@@ -422,11 +435,11 @@ impl Scheduler {
             }
             Command::StopRuns(id) => {
                 self.command(&id, Workload::stop_runs)?.ok_or(Error::NotAJob(id.clone()))??;
-                self.cx.engine.kill_strays(&id);
+                self.cluster.engine.kill_strays(&id);
             }
         }
 
-        let apps = description.record(author, &self.catalog, &mut self.cx);
+        let apps = description.record(author, &self.catalog, &mut self.round);
         self.settle();
         Ok(apps)
     }
@@ -436,7 +449,8 @@ impl Scheduler {
             return Err(Error::Held(id));
         }
         self.check_run_storage(&id, &env)?;
-        self.command(&id, |job, cx| job.start_run(env, cx))?.ok_or(Error::NotAJob(id))?
+        self.command(&id, |job, round, _, _| job.start_run(env, round))?
+            .ok_or(Error::NotAJob(id))?
     }
 
     /// Validates a request for operations, without changing anything.
@@ -452,8 +466,8 @@ impl Scheduler {
         plan: OperationPlan,
         author: Option<&str>,
     ) -> Vec<Operation> {
-        self.cx.now = now;
-        let ids = self.operations.start(plan, author, &mut self.cx);
+        self.round.now = now;
+        let ids = self.operations.start(plan, author, &mut self.round);
 
         self.settle();
         ids.iter().filter_map(|id| self.operations.describe(id)).collect()
@@ -462,16 +476,16 @@ impl Scheduler {
     /// Has agents keep the image that a build task has left in its sandbox. Unless this fails,
     /// [`Effect::ImageKept`](crate::Effect::ImageKept) follows, once for all equal requests.
     pub fn keep_image(&mut self, now: Now, request: KeepImage) -> Result<(), ImageError> {
-        self.cx.now = now;
-        self.cx.images.keep(now, request)?;
+        self.round.now = now;
+        self.images.keep(now, request)?;
         self.settle();
         Ok(())
     }
 
     /// Keeps an image even if no app uses it, until another image of its name is pinned.
     pub fn pin_image(&mut self, now: Now, image: &BuiltImage) -> Result<KeptImage, ImageError> {
-        self.cx.now = now;
-        let pinned = self.cx.images.pin(image, &mut self.cx.store)?;
+        self.round.now = now;
+        let pinned = self.images.pin(image, &mut self.round.store)?;
         self.settle();
         Ok(pinned)
     }
@@ -483,8 +497,8 @@ impl Scheduler {
         image: &BuiltImage,
         force: bool,
     ) -> Result<(), ImageError> {
-        self.cx.now = now;
-        self.cx.images.remove(image, force, &mut self.cx.store)?;
+        self.round.now = now;
+        self.images.remove(image, force, &mut self.round.store)?;
         self.settle();
         Ok(())
     }
@@ -530,8 +544,8 @@ impl Scheduler {
             release.named.iter().any(is_pruned) || !release.pruned.iter().all(is_pruned);
         release.changes_pruning = changes_pruning;
 
-        let carry_over = CarryOver::plan(&mut draft, &self.workloads, &self.cx)?;
-        ProjectMounts::check(&draft, &release.pruned, &self.cx.volumes, &carry_over)?;
+        let carry_over = CarryOver::plan(&mut draft, &self.workloads, &self.volumes)?;
+        ProjectMounts::check(&draft, &release.pruned, &self.volumes, &carry_over)?;
 
         let plan =
             Plan { release: Some(Arc::new(release)), carry_over, ..draft.finish(&self.workloads)? };
@@ -547,24 +561,26 @@ impl Scheduler {
 
     /// Starts a plan. The deployments that have locked its apps fail with `reason`.
     pub(super) fn start(&mut self, plan: Plan, reason: &str) -> Arc<Plan> {
-        let plan = Arc::new(Plan { id: DeploymentId(self.cx.ids.next_uuid().0), ..plan });
+        let plan = Arc::new(Plan { id: DeploymentId(self.round.ids.next_uuid().0), ..plan });
         for id in self.conflicts(&plan) {
             let rollback = (plan.reverts == Some(id)).then_some(plan.id);
             self.fail(id, reason, rollback, |app| plan.displaces(app));
         }
 
-        let Scheduler { catalog, deployments, projects, workloads, cx, .. } = self;
-        plan.carry_over.apply(catalog, workloads, cx);
-        projects.begin(&plan, workloads, &mut cx.store);
-        catalog.commit(&plan, cx, |id| {
+        let Scheduler {
+            catalog, deployments, projects, workloads, round, cluster, volumes, ..
+        } = self;
+        plan.carry_over.apply(catalog, workloads, round, cluster, volumes);
+        projects.begin(&plan, workloads, &mut round.store);
+        catalog.commit(&plan, round, |id| {
             let running = workloads.get(id).into_iter().flat_map(Workload::versions);
             let plans = deployments.of(id).map(RunningDeployment::plan).into_iter().chain([&plan]);
             let planned = plans.flat_map(|plan| plan.apps[id].versions()).flatten();
             running.chain(planned).chain(projects.versions(id)).collect()
         });
-        changes::record_plan(&plan, projects, catalog, cx);
+        changes::record_plan(&plan, projects, catalog, round);
         for transition in plan.apps.values() {
-            announce_health_checks(transition, cx);
+            announce_health_checks(transition, round);
         }
 
         let mut victims_by_app = BTreeMap::<_, Vec<_>>::new();
@@ -573,20 +589,22 @@ impl Scheduler {
         }
         self.put_into_effect(&plan);
         for (id, victims) in victims_by_app {
-            self.workloads.change(id, |workload| workload.retire(&victims, &mut self.cx));
+            self.workloads.change(id, |workload| {
+                workload.retire(&victims, &mut self.round, &mut self.cluster, &mut self.volumes)
+            });
         }
 
         let plan = self.start_or_join_deployment(plan);
         // The release waits for the unchanged apps that it has taken over, and for no pruned app.
         for id in plan.named() {
-            self.cx.wakeups.add_app(id);
+            self.round.wakeups.add_app(id);
             if plan.numbered_release().is_some() && self.has_failed_before(id) {
                 let reason = format!("{id}: its release has failed before, and is unchanged");
-                self.projects.fail(id, &reason, None, false, &mut self.cx.store);
+                self.projects.fail(id, &reason, None, false, &mut self.round.store);
             }
         }
         for id in plan.pruned() {
-            self.deployments.complete(id, &mut self.cx);
+            self.deployments.complete(id, &mut self.round);
         }
 
         // The releases of a removed project no longer keep the images of its former apps.
@@ -607,10 +625,10 @@ impl Scheduler {
     pub(super) fn remove_apps(&mut self, mut removed: BTreeSet<PathId>) {
         removed.retain(|id| self.catalog.app(id).is_some());
         for id in &removed {
-            self.deployments.complete(id, &mut self.cx);
+            self.deployments.complete(id, &mut self.round);
         }
 
-        let mut draft = Draft::new(&self.catalog, &self.cx.config, self.cx.time());
+        let mut draft = Draft::new(&self.catalog, &self.round.config, self.round.time());
         let defined = draft.define(Definitions { removed, ..Definitions::default() });
         // No rule forbids a removal.
         if let Ok(plan) = defined.and_then(|()| draft.finish(&self.workloads)) {
@@ -621,7 +639,7 @@ impl Scheduler {
     /// An app that only gets new settings stays in its running deployment.
     fn start_or_join_deployment(&mut self, plan: Arc<Plan>) -> Arc<Plan> {
         let Some(joined) = plan.apps.keys().find_map(|id| self.deployments.of(id)) else {
-            self.deployments.start(&plan, &mut self.cx);
+            self.deployments.start(&plan, &mut self.round);
             return plan;
         };
         let joined = joined.plan().id;
@@ -633,7 +651,7 @@ impl Scheduler {
         if rest.apps.is_empty() {
             return Arc::new(Plan { id: joined, ..Arc::unwrap_or_clone(plan) });
         }
-        self.deployments.start(&Arc::new(rest), &mut self.cx);
+        self.deployments.start(&Arc::new(rest), &mut self.round);
         plan
     }
 
@@ -646,14 +664,14 @@ impl Scheduler {
         rollback: Option<DeploymentId>,
         leaves: impl Fn(&PathId) -> bool,
     ) {
-        let Scheduler { deployments, workloads, cx, .. } = self;
-        let Some(failed) = deployments.fail(id, reason, rollback, cx) else { return };
+        let Scheduler { deployments, workloads, round, cluster, volumes, .. } = self;
+        let Some(failed) = deployments.fail(id, reason, rollback, round) else { return };
         let undoes_deletion = rollback.is_some() && failed.plan().may_destroy_volumes();
         for (id, transition) in &failed.plan().apps {
             workloads.change(id, |workload| {
-                workload.watch(false, cx);
+                workload.watch(false, round);
                 if transition.new.is_none() && undoes_deletion && leaves(id) {
-                    workload.keep_volumes(cx);
+                    workload.keep_volumes(round, cluster, volumes);
                 }
             });
         }
@@ -666,9 +684,9 @@ impl Scheduler {
 
     /// Starts the deployment of a plan whose definitions are already in effect.
     pub(super) fn begin_deployment(&mut self, plan: Plan) -> DeploymentId {
-        let plan = Arc::new(Plan { id: DeploymentId(self.cx.ids.next_uuid().0), ..plan });
+        let plan = Arc::new(Plan { id: DeploymentId(self.round.ids.next_uuid().0), ..plan });
         self.put_into_effect(&plan);
-        self.deployments.start(&plan, &mut self.cx);
+        self.deployments.start(&plan, &mut self.round);
         plan.id
     }
 
@@ -681,14 +699,14 @@ impl Scheduler {
 
     /// Gives the apps of a stored plan their definitions, and starts their deadlines.
     pub(super) fn put_into_effect(&mut self, plan: &Plan) {
-        let Scheduler { catalog, workloads, cx, .. } = self;
+        let Scheduler { catalog, workloads, round, cluster, volumes, .. } = self;
         for (id, transition) in &plan.apps {
             if let Some(app) = catalog.app(id) {
-                workloads.define(app, transition, cx);
-                workloads.change(id, |workload| workload.watch(true, cx));
+                workloads.define(app, transition, round, cluster, volumes);
+                workloads.change(id, |workload| workload.watch(true, round));
             } else {
                 let goal = if plan.destroys_volumes { Goal::Decommissioned } else { Goal::Kept };
-                workloads.remove(id, goal, cx);
+                workloads.remove(id, goal, round, cluster, volumes);
             }
         }
     }
@@ -700,8 +718,30 @@ impl Scheduler {
         self.fail(id, "a user cancelled it", None, |_| true);
         for (id, transition) in &plan.apps {
             if transition.new.is_none() && plan.may_destroy_volumes() {
-                self.workloads.change(id, |workload| workload.keep_volumes(&mut self.cx));
+                self.workloads.change(id, |workload| {
+                    workload.keep_volumes(&mut self.round, &mut self.cluster, &mut self.volumes)
+                });
             }
+        }
+        Ok(())
+    }
+
+    fn delete_volumes(&mut self, ids: &[VolumeId]) -> Result<(), Error> {
+        let Scheduler { sets, round, cluster, volumes, .. } = self;
+        volume_requests::delete(ids, &BTreeSet::new(), sets, &mut round.store, cluster, volumes)
+    }
+
+    fn kill(&mut self, instances: &[InstanceId], wipe: bool) -> Result<(), Error> {
+        for id in instances {
+            let has_task = self.existing_instance(id)?.has_confirmed_task();
+            if wipe {
+                drop(self.cluster.grants(&self.volumes).for_wipe(id, has_task)?);
+            }
+        }
+
+        let Scheduler { workloads, round, cluster, volumes, .. } = self;
+        for id in instances {
+            workloads.change(&id.app, |workload| workload.kill(id, wipe, round, cluster, volumes));
         }
         Ok(())
     }
@@ -710,10 +750,12 @@ impl Scheduler {
     fn command<T>(
         &mut self,
         id: &PathId,
-        command: impl FnOnce(&mut Workload, &mut Context) -> T,
+        command: impl FnOnce(&mut Workload, &mut Round, &mut Cluster, &mut Volumes) -> T,
     ) -> Result<Option<T>, Error> {
         self.catalog.app(id).ok_or_else(|| Error::UnknownApp(id.clone()))?;
-        Ok(self.workloads.change(id, |workload| command(workload, &mut self.cx)))
+        Ok(self.workloads.change(id, |workload| {
+            command(workload, &mut self.round, &mut self.cluster, &mut self.volumes)
+        }))
     }
 
     fn existing_instance(&self, id: &InstanceId) -> Result<&Instance, Error> {
@@ -721,15 +763,15 @@ impl Scheduler {
     }
 }
 
-fn announce_health_checks(transition: &Transition, cx: &mut Context) {
+fn announce_health_checks(transition: &Transition, round: &mut Round) {
     let [old, new] = [&transition.old, &transition.new]
         .map(|app| app.as_ref().filter(|app| !app.health_checks.is_empty()));
     if old.map(|app| app.config_version()) != new.map(|app| app.config_version()) {
         if let Some(old) = old {
-            cx.emit(Event::HealthChecksRemoved(old.id.clone()));
+            round.emit(Event::HealthChecksRemoved(old.id.clone()));
         }
         if let Some(new) = new {
-            cx.emit(Event::HealthChecksAdded(new.clone()));
+            round.emit(Event::HealthChecksAdded(new.clone()));
         }
     }
 }

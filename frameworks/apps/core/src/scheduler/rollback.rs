@@ -123,7 +123,7 @@ impl Scheduler {
             return;
         }
         if !workload.gave_up() && self.has_starting_dependency(workload.app()) {
-            self.workloads.change(id, |workload| workload.excuse_failures(&mut self.cx));
+            self.workloads.change(id, |workload| workload.excuse_failures(&mut self.round));
             return;
         }
 
@@ -142,7 +142,13 @@ impl Scheduler {
         };
 
         let numbered = self.projects.open_release(id).filter(|record| record.pending.contains(id));
-        failures::report_release(workload, numbered, &cause, failed.task.is_some(), &mut self.cx);
+        failures::report_release(
+            workload,
+            numbered,
+            &cause,
+            failed.task.is_some(),
+            &mut self.round,
+        );
 
         let subjects = self.kept_back_by_data(workload, failed.is_only_unhealthy);
         if subjects.is_empty() {
@@ -151,14 +157,20 @@ impl Scheduler {
 
         let release = self.projects.open_release(id).map(ReleaseRecord::id);
         let candidates = self.writers_beside(id);
-        let inspection =
-            Inspection::new(failed, release, candidates, &subjects, &self.workloads, &mut self.cx);
+        let inspection = Inspection::new(
+            failed,
+            release,
+            candidates,
+            &subjects,
+            &self.workloads,
+            &mut self.round,
+        );
         // Such an inspection, for example of a held app, would begin again without end.
         if self.is_overtaken(&inspection) {
             return self.react(inspection.failed, &InspectionFindings::default());
         }
 
-        self.cx.wakeups.apps.extend(inspection.members.iter().cloned());
+        self.round.wakeups.apps.extend(inspection.members.iter().cloned());
         self.inspections.push(inspection);
     }
 
@@ -223,7 +235,11 @@ impl Scheduler {
             let step = if self.is_overtaken(&self.inspections[position]) {
                 None
             } else {
-                Some(self.inspections[position].advance(&self.workloads, &mut self.cx))
+                Some(self.inspections[position].advance(
+                    &self.workloads,
+                    &mut self.round,
+                    self.images.view(),
+                ))
             };
 
             match step {
@@ -248,7 +264,7 @@ impl Scheduler {
         !self.is_pending(app)
             || self.catalog.app(app).is_none_or(|app| app.config_version() != *release)
             || self.projects.open_release(app).map(ReleaseRecord::id) != inspection.release
-            || !inspection.is_current(&self.workloads, &self.cx)
+            || !inspection.is_current(&self.workloads, &self.cluster.engine)
     }
 
     fn stop_returning_writers(&mut self, position: usize) {
@@ -256,17 +272,26 @@ impl Scheduler {
         loop {
             let inspection = &self.inspections[position];
             let returning = self.returning_apps(&inspection.failed, &inspection.findings());
-            if !self.inspections[position].spare_writers(&returning, &self.workloads, &self.cx) {
+            if !self.inspections[position].spare_writers(
+                &returning,
+                &self.workloads,
+                &self.cluster.engine,
+            ) {
                 break;
             }
         }
-        self.inspections[position].stop_writers(&mut self.workloads, &mut self.cx);
+        self.inspections[position].stop_writers(
+            &mut self.workloads,
+            &mut self.round,
+            &mut self.cluster,
+            &mut self.volumes,
+        );
     }
 
     fn end_inspection(&mut self, position: usize) -> Inspection {
         let inspection = self.inspections.remove(position);
-        self.cx.set_timer(Timer::Inspection(inspection.failed.app.clone()), None);
-        self.cx.wakeups.apps.extend(inspection.members.iter().cloned());
+        self.round.set_timer(Timer::Inspection(inspection.failed.app.clone()), None);
+        self.round.wakeups.apps.extend(inspection.members.iter().cloned());
         inspection
     }
 
@@ -310,8 +335,12 @@ impl Scheduler {
             let failed = deployment.plan().id;
             reason += &findings.suffix(id);
             reason += "; the instances keep running, and the release continues when they are ready";
-            self.projects.fail(id, &reason, task, is_new, &mut self.cx.store);
-            self.workloads.continue_rollbacks_after(id, &mut self.cx);
+            self.projects.fail(id, &reason, task, is_new, &mut self.round.store);
+            self.workloads.continue_rollbacks_after(
+                id,
+                &mut self.round,
+                &mut self.cluster.peerings,
+            );
             self.fail(failed, &reason, None, |app| app == id);
             return;
         }
@@ -325,11 +354,13 @@ impl Scheduler {
             }
         }
 
-        self.projects.fail(id, &reason, task, pauses && is_new, &mut self.cx.store);
+        self.projects.fail(id, &reason, task, pauses && is_new, &mut self.round.store);
         if let Some(plan) = whole_return {
             self.start(plan, &reason);
             for inspected in findings.unchanged() {
-                self.workloads.change(inspected, |workload| workload.keep_stopped(&mut self.cx));
+                self.workloads.change(inspected, |workload| {
+                    workload.keep_stopped(&mut self.round, &mut self.cluster.peerings)
+                });
             }
         }
         if self.catalog.app(id).is_some_and(|app| app.config_version() == release) {
@@ -353,7 +384,7 @@ impl Scheduler {
             peer.app().has_data()
                 && peer.app().mezzo.job.is_none()
                 && peer.app().volume_written_with(app).is_none()
-                && starts.any(|start| self.cx.time().since(start) < DATABASE_WARM_UP)
+                && starts.any(|start| self.round.time().since(start) < DATABASE_WARM_UP)
         };
 
         let planned = self.deployments.of(id).into_iter().flat_map(|own| own.plan().apps.keys());
@@ -385,11 +416,11 @@ impl Scheduler {
         findings: &InspectionFindings,
     ) -> Result<Plan, Error> {
         let message = Some(format!("release {} has failed", record.release.number));
-        let mut draft = Draft::new(&self.catalog, &self.cx.config, self.cx.time());
+        let mut draft = Draft::new(&self.catalog, &self.round.config, self.round.time());
         let mut release = ReleasePlan { message, ..ReleasePlan::default() };
         self.project_return(self.state_before(record), &record.undo, false, findings)?
             .write(&mut draft, &mut release)?;
-        if let Some(missing) = MissingImage::find_all(&draft, self.cx.images.view())?.first() {
+        if let Some(missing) = MissingImage::find_all(&draft, self.images.view())?.first() {
             return Err(missing.refusal());
         }
 
@@ -416,7 +447,11 @@ impl Scheduler {
         let releases = workload.releases();
         let settings = &workload.app().mezzo;
         if releases.is_proven() || releases.is_rollback() || settings.job.is_some() {
-            self.workloads.continue_rollbacks_after(id, &mut self.cx);
+            self.workloads.continue_rollbacks_after(
+                id,
+                &mut self.round,
+                &mut self.cluster.peerings,
+            );
             self.fail(failed, &reason, None, |app| app == id);
             return;
         }
@@ -429,7 +464,9 @@ impl Scheduler {
             );
         }
         if has_used_data || pauses {
-            self.workloads.change(id, |workload| workload.pause(reason, &mut self.cx));
+            self.workloads.change(id, |workload| {
+                workload.pause(reason, &mut self.round, &mut self.cluster.peerings)
+            });
             return;
         }
 
@@ -459,7 +496,7 @@ impl Scheduler {
         }
         let Some(stable) = workload.releases().stable() else { return Ok(None) };
         let Some(app) = self.catalog.app(workload.id()) else { return Ok(None) };
-        let mut draft = Draft::new(&self.catalog, &self.cx.config, self.cx.time());
+        let mut draft = Draft::new(&self.catalog, &self.round.config, self.round.time());
         draft.put_back(stable, app);
         let message = Some("automatic rollback".to_owned());
         let release = ReleasePlan { message, ..ReleasePlan::default() };

@@ -10,7 +10,7 @@ impl Scheduler {
     /// Gives routes to the apps that were stored before the scheduler had its `haproxy_group`. Call
     /// [`set_master_hosts`](Self::set_master_hosts) first.
     pub fn decide_labels(&mut self) {
-        self.catalog.decide_labels(&mut self.cx);
+        self.catalog.decide_labels(&mut self.round);
     }
 
     /// Returns sentences about the ignored labels of a plan, and about the routes that routers will

@@ -26,7 +26,7 @@ use crate::{
 impl Scheduler {
     /// Returns the id to subscribe with; `None` before the first subscription.
     pub fn framework_id(&self) -> Option<&FrameworkId> {
-        self.cx.engine.framework_id()
+        self.cluster.engine.framework_id()
     }
 
     /// Returns the definitions of apps and groups.
@@ -99,8 +99,18 @@ impl Scheduler {
         listing: Option<&Listing>,
         may_view: &dyn Fn(&PathId) -> bool,
     ) -> Impact {
-        let Scheduler { workloads, cx, .. } = self;
-        Forecast { scheduler: self, workloads, cx, now, listing, may_view }.of(action)
+        let Scheduler { workloads, round, cluster, images, .. } = self;
+        Forecast {
+            scheduler: self,
+            workloads,
+            round,
+            cluster,
+            images: images.view(),
+            now,
+            listing,
+            may_view,
+        }
+        .of(action)
     }
 
     /// Returns the stored versions of an app, newest first.
@@ -138,7 +148,7 @@ impl Scheduler {
     /// Returns whether no agent keeps a built image of this version of an app.
     fn is_image_gone(&self, id: &PathId, version: Timestamp) -> bool {
         let mut images = self.catalog.built_images(id);
-        images.any(|(own, image)| *own == version && self.cx.images.view().is_gone(image))
+        images.any(|(own, image)| *own == version && self.images.view().is_gone(image))
     }
 
     /// Returns whether an app has no ready instance, although it is neither stopped, asleep nor
@@ -158,8 +168,8 @@ impl Scheduler {
         let expected = self.workloads.get(app).map_or(0, Workload::expected);
         let has_doubt = self.volume_report(app).is_some_and(|report| report.doubt().is_some())
             || self.workloads.get(app).is_some_and(|own| {
-                !self.cx.volumes.conflicts_of(own.app()).is_empty()
-                    || own.wait_for_agents(&self.cx).is_some()
+                !self.volumes.conflicts_of(own.app()).is_empty()
+                    || own.wait_for_agents(&self.cluster, &self.volumes).is_some()
             });
         self.is_held(app) || has_doubt || self.ready_count(app) < expected as usize
     }
@@ -267,9 +277,15 @@ impl Scheduler {
             );
         }
 
-        (self.gang_reservation.describe(id, may_view, &self.workloads, &self.cx))
-            .or_else(|| gang.obstacle(now, self.queue.rejections(id)))
-            .unwrap_or_else(|| "waits for resources".to_owned())
+        (self.gang_reservation.describe(
+            id,
+            may_view,
+            &self.workloads,
+            &self.round.config,
+            &self.cluster.agents,
+        ))
+        .or_else(|| gang.obstacle(now, self.queue.rejections(id)))
+        .unwrap_or_else(|| "waits for resources".to_owned())
     }
 
     /// Returns the project that is the group `id`, or that holds the app `id`. An app outside of
@@ -278,7 +294,7 @@ impl Scheduler {
         let holder = self.catalog.app(id).map(|_| self.projects.project_of(id).unwrap_or_default());
         let id = holder.unwrap_or_else(|| id.clone());
         let history = self.projects.history(&id);
-        let has_built_images = self.cx.images.view().apps_within(&id).next().is_some();
+        let has_built_images = self.images.view().apps_within(&id).next().is_some();
 
         let releases = Vec::from_iter(history.iter().map(|record| {
             let mut release = record.release.clone();
@@ -336,7 +352,7 @@ impl Scheduler {
 
     /// Returns the latest [`Input::ImageAgents`](crate::Input::ImageAgents).
     pub fn image_agents(&self) -> Option<&ImageAgents> {
-        self.cx.images.view().agents()
+        self.images.view().agents()
     }
 
     /// Returns the image that these sources have given, and the agent with the cache for a build.
@@ -344,47 +360,47 @@ impl Scheduler {
         let deployed = query.app.as_ref().and_then(|id| self.catalog.app(id)).map(Arc::as_ref);
         let mut homes = Vec::new();
         if let Some(app) = deployed.filter(|app| app.has_mounts()) {
-            let found = (0..app.instances)
-                .filter_map(|index| self.cx.volumes.agent_for(app, index).ok()?);
+            let found =
+                (0..app.instances).filter_map(|index| self.volumes.agent_for(app, index).ok()?);
             homes.extend(found.map(|home| &home.id));
         }
-        self.cx.images.view().find(now.into(), query, deployed, &homes)
+        self.images.view().find(now.into(), query, deployed, &homes)
     }
 
     /// Returns a built image. Its best holders come first.
     pub fn kept_image(&self, image: &BuiltImage) -> Option<KeptImage> {
-        self.cx.images.view().get(image)
+        self.images.view().get(image)
     }
 
     /// Returns the built images of all roles, by role, name and digest.
     pub fn kept_images(&self) -> impl Iterator<Item = KeptImage> {
-        self.cx.images.view().all()
+        self.images.view().all()
     }
 
     /// Returns the built images that are degraded or lost.
     pub fn incomplete_images(&self) -> impl Iterator<Item = KeptImage> {
-        self.cx.images.view().incomplete()
+        self.images.view().incomplete()
     }
 
     /// Returns the built images that apps use and that no agent can serve, including the images
     /// that have no record.
     pub fn lost_images(&self) -> Vec<LostImage> {
-        self.cx.images.view().lost()
+        self.images.view().lost()
     }
 
     /// Returns the built images that have a copy on `agent`, and on no other active agent.
     pub fn images_only_on(&self, agent: &AgentId) -> Vec<KeptImage> {
-        self.cx.images.view().only_on(agent)
+        self.images.view().only_on(agent)
     }
 
     /// Returns the size of the built images that count toward the same limit as those of `role`.
     pub fn image_usage(&self, role: &str) -> ImageUsage {
-        self.cx.images.view().usage(role)
+        self.images.view().usage(role)
     }
 
     /// Returns the same for each top-level role that has built images.
     pub fn image_usages(&self) -> Vec<ImageUsage> {
-        self.cx.images.view().usages()
+        self.images.view().usages()
     }
 
     /// Returns the apps that have instances to launch.
@@ -405,7 +421,7 @@ impl Scheduler {
         let is_limited = self.workloads.get(id).and_then(Workload::quota_phrase).is_some();
         let lacks_resources =
             self.queue.get(id).is_some_and(|(need, offers)| self.lacks_resources(need, offers));
-        self.cx.engine.demands.contains(id) && lacks_resources && !is_limited
+        self.cluster.engine.demands.contains(id) && lacks_resources && !is_limited
     }
 
     /// Returns the status of an app or job, without its routes and thus not yet judged. Its
@@ -441,7 +457,8 @@ impl Scheduler {
                 .or_else(|| self.open_decision(id, &may_view)),
             drain_warning: workload.and_then(Workload::drain_warning),
             cleanup_warning: workload.and_then(Workload::cleanup_warning),
-            crash_warning: workload.and_then(|workload| workload.crash_warning(&self.cx.journal)),
+            crash_warning: workload
+                .and_then(|workload| workload.crash_warning(&self.round.journal)),
             image_warning: workload.and_then(Workload::image_warning),
             predates_mounts: self.instances(id).any(|instance| instance.task.predates_mounts),
             stayed: stay.cloned().map(|mut stay| {
@@ -450,7 +467,9 @@ impl Scheduler {
                 stay
             }),
             sleeping: self.is_sleeping(id),
-            autoscale: workload.and_then(|workload| workload.autoscale_status(now, &self.cx)),
+            autoscale: workload.and_then(|workload| {
+                workload.autoscale_status(now, &self.round.config, &self.cluster.engine)
+            }),
             rebalance: workload.and_then(Workload::rebalance_status),
             held: self.is_held(id),
             gave_up: workload.is_some_and(Workload::gave_up),
@@ -485,7 +504,7 @@ impl Scheduler {
         // While no instance is ready, the summary already names the last failure.
         if let Some(workload) = self.workloads.get(id)
             && workload.has_full_strength()
-            && let Some(warning) = workload.crash_warning(&self.cx.journal)
+            && let Some(warning) = workload.crash_warning(&self.round.journal)
         {
             summary += &format!("; the app {warning}");
         }
@@ -493,7 +512,7 @@ impl Scheduler {
             summary += &format!("; {warning}");
         }
         if self.awaited_image(id).is_none()
-            && let Some(loss) = self.cx.images.view().describe_loss(app)
+            && let Some(loss) = self.images.view().describe_loss(app)
         {
             summary += &format!("; {loss}");
         }
@@ -522,8 +541,9 @@ impl Scheduler {
             causes: rejection.mismatches.iter().map(cause).collect(),
         });
 
-        let autoscale =
-            self.workloads.get(id).and_then(|workload| workload.autoscale_status(now, &self.cx));
+        let autoscale = self.workloads.get(id).and_then(|workload| {
+            workload.autoscale_status(now, &self.round.config, &self.cluster.engine)
+        });
         Some(api::Explanation { summary, agents: agents.collect(), autoscale })
     }
 
@@ -531,7 +551,12 @@ impl Scheduler {
     fn queue_suffix(&self, id: &PathId) -> String {
         let mut suffix = String::new();
         if let Some((need, offers)) = self.queue.get(id)
-            && let Some(effect) = self.gang_reservation.describe_effect(&need.app, offers, &self.cx)
+            && let Some(effect) = self.gang_reservation.describe_effect(
+                &need.app,
+                offers,
+                &self.round,
+                &self.cluster.quotas,
+            )
         {
             suffix += &format!("; {effect}");
         }
@@ -560,15 +585,15 @@ impl Scheduler {
         app: &App,
         may_view: impl Fn(&PathId) -> bool,
     ) -> Option<String> {
-        if let Some(hold) = self.cx.engine.holds.get(&app.id) {
+        if let Some(hold) = self.cluster.engine.holds.get(&app.id) {
             return Some(self.describe_hold(&app.id, hold));
         }
-        if let Some(shortage) = &self.cx.config.disk_shortage {
+        if let Some(shortage) = &self.round.config.disk_shortage {
             return Some(format!(
                 "launches are off, because the leading master's disk is full: {shortage}"
             ));
         }
-        if self.cx.config.no_launches {
+        if self.round.config.no_launches {
             return Some(
                 "launches are off, because the scheduler runs with --no-launches".to_owned(),
             );
@@ -586,7 +611,7 @@ impl Scheduler {
 
         let workload = self.workloads.get(&app.id);
         let rejections = self.queue.rejections(&app.id);
-        if rejections.is_some() && !self.cx.is_subscribed() {
+        if rejections.is_some() && !self.cluster.engine.is_subscribed() {
             return Some(
                 "no instance can start, because the scheduler is not connected to a master"
                     .to_owned(),
@@ -613,7 +638,7 @@ impl Scheduler {
     /// Describes the wait of an app's instances for a built image that has no record.
     pub(super) fn awaited_image(&self, id: &PathId) -> Option<String> {
         let workload = self.workloads.get(id)?;
-        let images = self.cx.images.view();
+        let images = self.images.view();
         if images.knows_all(workload.app()) || workload.need().is_none() {
             return None;
         }
@@ -623,15 +648,16 @@ impl Scheduler {
     /// Describes an app's wait for its volumes, or for room beside the volumes of its project.
     pub(super) fn volume_obstacle(&self, id: &PathId) -> Option<String> {
         let workload = self.workloads.get(id)?;
-        if let Some(conflict) = self.cx.volumes.conflicts_of(workload.app()).first() {
+        if let Some(conflict) = self.volumes.conflicts_of(workload.app()).first() {
             let index = conflict.first().key().index.unwrap_or(0);
             return Some(format!(
                 "instance {index} cannot start again, because {}",
                 conflict.refusal()
             ));
         }
-        if let Some(wait) =
-            workload.wait_for_agents(&self.cx).or_else(|| workload.wait_for_grant(&self.cx))
+        if let Some(wait) = workload
+            .wait_for_agents(&self.cluster, &self.volumes)
+            .or_else(|| workload.wait_for_grant(&self.cluster, &self.volumes))
         {
             return Some(wait);
         }
@@ -639,7 +665,7 @@ impl Scheduler {
     }
 
     fn volume_report(&self, id: &PathId) -> Option<MountReport<'_>> {
-        self.sets.report(self.workloads.get(id)?, &self.cx)
+        self.sets.report(self.workloads.get(id)?, &self.round, &self.cluster, &self.volumes)
     }
 
     fn describe_writer(

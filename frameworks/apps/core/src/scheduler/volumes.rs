@@ -15,7 +15,7 @@ use crate::{Error, Goal, Instance, VolumeId, VolumeRecord, volume_list};
 impl Scheduler {
     /// Returns whether a project has a volume, or waits to create a volume.
     pub fn needs_disks(&self) -> bool {
-        self.cx.volumes.views_within(&PathId::root()).next().is_some()
+        self.volumes.views_within(&PathId::root()).next().is_some()
             || self.catalog.apps(&PathId::root()).any(|app| app.has_mounts())
     }
 
@@ -23,14 +23,21 @@ impl Scheduler {
     /// index.
     pub fn volumes(&self, id: &PathId) -> Vec<Volume> {
         let group = self.catalog.app(id).map_or_else(|| id.clone(), |app| app.volume_project());
-        volume_list::within(id, &group, &self.sets, &self.workloads, &self.cx)
+        volume_list::within(
+            id,
+            &group,
+            &self.sets,
+            &self.workloads,
+            &self.cluster.growth,
+            &self.volumes,
+        )
     }
 
     /// Returns the persistence ids of the volumes that the instances of `app` need on `agent`.
     pub fn needed_volumes(&self, app: &App, agent: &AgentId) -> Vec<String> {
         let mut ids = BTreeSet::new();
         for instance in self.instances(&app.id).filter(|instance| instance.agent.id == *agent) {
-            let mounted = self.cx.volumes.mounted(app, instance.index);
+            let mounted = self.volumes.mounted(app, instance.index);
             ids.extend(mounted.map(|volume| volume.id().to_string()));
             ids.extend(instance.volumes.iter().cloned());
         }
@@ -39,12 +46,12 @@ impl Scheduler {
 
     /// Returns the ids of all volumes whose records name `agent`.
     pub(crate) fn volumes_on(&self, agent: &AgentId) -> Vec<VolumeId> {
-        self.cx.volumes.on_agent(agent).map(|volume| volume.id().clone()).collect()
+        self.volumes.on_agent(agent).map(|volume| volume.id().clone()).collect()
     }
 
     /// Returns the records of the volumes of a project, and of the projects in it.
     pub fn project_volumes(&self, group: &PathId) -> impl Iterator<Item = &VolumeRecord> + use<'_> {
-        self.cx.volumes.views_within(group)
+        self.volumes.views_within(group)
     }
 
     /// Returns the state of the backups of the sets that the app `id` uses, or of all sets in the
@@ -81,7 +88,15 @@ impl Scheduler {
     }
 
     pub(super) fn plan_replacement(&self, app: &PathId, index: u32) -> Result<Replacement, Error> {
-        Replacement::plan(app, index, &self.catalog, &self.sets, &self.workloads, &self.cx)
+        Replacement::plan(
+            app,
+            index,
+            &self.catalog,
+            &self.sets,
+            &self.workloads,
+            &self.cluster,
+            &self.volumes,
+        )
     }
 
     /// Refuses a request to shrink a volume. An earlier version may return, because it does not ask

@@ -6,20 +6,24 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mezzo_apps_model::{App, PathId, VolumeKey};
-use mezzo_apps_volumes::{PROJECT_VOLUMES_MAX, VolumeRefusal, disk_demand};
+use mezzo_apps_volumes::{PROJECT_VOLUMES_MAX, VolumeRefusal, Volumes, disk_demand};
 use mezzo_instances::deliberate_bug::{Bug, is_on};
 use mezzo_proto::v1::scheduler;
-use mezzo_toolkit::{AgentProfile, Demand, Mismatch, Placement, Rejections, Statement};
+use mezzo_toolkit::{AgentProfile, Demand, Mismatch, Placement, Statement};
 use mezzo_types::{NetworkMode, top_level_role};
 
 use super::VolumeSet;
 use super::user::User;
-use crate::context::Context;
+use crate::built_images::ImageView;
+use crate::cluster::Cluster;
+use crate::last_restore::LastRestore;
 use crate::offer::Offer;
 use crate::rooms::{Room, RoomId, Size, demand_outside_room};
+use crate::round::Round;
 use crate::timers::Timer;
+use crate::volume_growth::VolumeGrowth;
 use crate::workload::check_machine;
-use crate::{VolumeId, VolumeRecord, tenant};
+use crate::{Config, VolumeId, VolumeRecord, tenant};
 
 /// Size of a new volume without a hard limit.
 pub(crate) const INITIAL_SIZE_MB: u64 = 256;
@@ -80,58 +84,59 @@ impl<'a> Creation<'a> {
     pub(super) fn of(
         set: &'a VolumeSet,
         users: &BTreeMap<PathId, User>,
-        cx: &Context,
+        config: &Config,
+        volumes: &Volumes,
     ) -> Option<Creation<'a>> {
-        if cx.config.no_launches || set.members.iter().any(|(app, _)| !users.contains_key(&app.id))
-        {
+        if config.no_launches || set.members.iter().any(|(app, _)| !users.contains_key(&app.id)) {
             return None;
         }
         let activity = |app: &App| users.get(&app.id).map(|user| &user.activity);
         let should_run =
             |app: &App| activity(app).is_some_and(|known| known.should_run && !known.is_held);
-        Creation::for_members(set, should_run, cx)
+        Creation::for_members(set, should_run, volumes)
     }
 
     /// Returns `None` if the members for which `should_run` is true lack no volume.
     pub fn for_members(
         set: &'a VolumeSet,
         should_run: impl Fn(&App) -> bool,
-        cx: &Context,
+        volumes: &Volumes,
     ) -> Option<Creation<'a>> {
         let mut first: Option<&Arc<App>> = None;
-        let mut volumes = BTreeMap::new();
+        let mut missing = BTreeMap::new();
         for (app, index) in &set.members {
             if !should_run(app) {
                 continue;
             }
 
             for mount in app.mounts() {
-                if let Err(VolumeRefusal::Missing(key)) = cx.volumes.resolve(app, mount, *index)
+                if let Err(VolumeRefusal::Missing(key)) = volumes.resolve(app, mount, *index)
                     && first.get_or_insert(app).role == app.role
                 {
-                    volumes.entry(key).or_insert(MissingVolume { fixed_mb: mount.size });
+                    missing.entry(key).or_insert(MissingVolume { fixed_mb: mount.size });
                 }
             }
         }
 
         let app = first?;
-        let home = if is_on(Bug::SplitsSets) { None } else { set.home(&cx.volumes).cloned() };
-        Some(Creation { set, app, home, volumes })
+        let home = if is_on(Bug::SplitsSets) { None } else { set.home(volumes).cloned() };
+        Some(Creation { set, app, home, volumes: missing })
     }
 
-    pub fn ban(&self, cx: &Context) -> Option<Ban> {
-        let refusal = self.set.volumes.iter().find_map(|key| cx.volumes.check_creation(key).err());
+    pub fn ban(&self, round: &Round, last_restore: &LastRestore, volumes: &Volumes) -> Option<Ban> {
+        let refusal = self.set.volumes.iter().find_map(|key| volumes.check_creation(key).err());
         if let Some(refusal) = refusal {
             Some(Ban::Refusal(refusal))
-        } else if cx.last_restore.lacks_agents() {
+        } else if last_restore.lacks_agents() {
             Some(Ban::Restore)
-        } else if let Some(service) = self.set.apps().find(|app| self.has_old_volume(app, cx)) {
+        } else if let Some(service) = self.set.apps().find(|app| self.has_old_volume(app, volumes))
+        {
             Some(Ban::NotCarriedOver(service.id.clone()))
-        } else if !cx.volumes.has_room_for(&self.app.volume_project(), self.volumes.len()) {
+        } else if !volumes.has_room_for(&self.app.volume_project(), self.volumes.len()) {
             Some(Ban::TooMany)
         } else if !self.volumes.keys().all(VolumeId::fits) {
             Some(Ban::LongName)
-        } else if cx.check_ceilings(&tenant::of_app(&self.app.id), 0, 0).is_err() {
+        } else if round.check_ceilings(&tenant::of_app(&self.app.id), 0, 0).is_err() {
             Some(Ban::Storage)
         } else {
             None
@@ -139,8 +144,8 @@ impl<'a> Creation<'a> {
     }
 
     /// Returns whether a Compose service has the data of a missing volume in a volume of Mezzo 0.2.
-    fn has_old_volume(&self, app: &App, cx: &Context) -> bool {
-        let found = cx.volumes.left_of(&app.id).filter(|kept| kept.was_found());
+    fn has_old_volume(&self, app: &App, volumes: &Volumes) -> bool {
+        let found = volumes.left_of(&app.id).filter(|kept| kept.was_found());
         let mut disks = found.flat_map(|kept| kept.disks());
         app.mezzo.image_volumes.is_some()
             && disks.any(|disk| self.volumes.keys().any(|key| key.name == disk.name))
@@ -170,15 +175,17 @@ impl<'a> Creation<'a> {
         statement.into_message(false)
     }
 
-    /// Returns the best offer that fits. An app's sets spread as its instances would. Among equally
-    /// crowded agents, an agent of the project's other sets wins, and then the most free memory.
-    pub fn choose<'o>(
+    /// Returns the offers to try, the best first. An app's sets spread as its instances would.
+    /// Among equally crowded agents, an agent of the project's other sets wins, and then the most
+    /// free memory.
+    pub fn candidates<'o>(
         &self,
         offers: &'o mut [Offer],
         placements: &Placements,
-        rejections: &mut Rejections,
-        cx: &Context,
-    ) -> Option<&'o mut Offer> {
+
+        cluster: &Cluster,
+        volumes: &Volumes,
+    ) -> Vec<&'o mut Offer> {
         let project = self.app.volume_project();
         let mut candidates = Vec::from_iter(offers.iter_mut().filter(|offer| {
             !offer.is_full() && self.home.as_ref().is_none_or(|home| home.id == offer.agent().id)
@@ -187,31 +194,31 @@ impl<'a> Creation<'a> {
             let agent = offer.agent();
             let crowding = placements.get(&self.app.id).map(|placement| placement.crowding(agent));
             let (_, mem_mb) = offer.room();
-            let is_new_agent = !cx.volumes.has_project_on(&project, &agent.id);
-            (cx.is_short_of_memory(&agent.id), crowding, is_new_agent, Reverse(mem_mb))
+            let is_new_agent = !volumes.has_project_on(&project, &agent.id);
+            (cluster.is_short_of_memory(&agent.id), crowding, is_new_agent, Reverse(mem_mb))
         });
-
-        for offer in candidates {
-            let mismatches = self.check(offer, placements, cx);
-            if mismatches.is_empty() {
-                return Some(offer);
-            }
-            rejections.record(offer.agent(), mismatches);
-        }
-        None
+        candidates
     }
 
     /// Returns the reasons why the offer cannot get the volumes.
-    pub fn check(&self, offer: &Offer, placements: &Placements, cx: &Context) -> Vec<Mismatch> {
+    pub fn check(
+        &self,
+        offer: &Offer,
+        placements: &Placements,
+        round: &Round,
+        cluster: &Cluster,
+        volumes: &Volumes,
+        images: ImageView,
+    ) -> Vec<Mismatch> {
         let agent = offer.agent();
         let room = RoomId::of(self.app);
         let mut demand = self.demand();
         let mut mismatches = Vec::new();
 
         if self.home.is_none() {
-            mismatches.extend(offer.check_maintenance(cx));
+            mismatches.extend(offer.check_maintenance(round));
             for app in self.set.apps() {
-                for mismatch in check_member(app, offer, placements, cx) {
+                for mismatch in check_member(app, offer, placements, cluster, images) {
                     if !mismatches.contains(&mismatch) {
                         mismatches.push(mismatch);
                     }
@@ -219,16 +226,23 @@ impl<'a> Creation<'a> {
             }
 
             // The project's other sets keep their part of the offered room.
-            let others = cx.rooms.get(&room, &agent.id).map(Room::wanted_idle).unwrap_or_default();
+            let others =
+                cluster.rooms.get(&room, &agent.id).map(Room::wanted_idle).unwrap_or_default();
             let total = Size::of(&demand) + others;
             demand = Demand { volumes: demand.volumes, ..total.demand(&room.role) };
         }
 
-        let labels = cx.engine.labels(&(&room).into());
+        let labels = cluster.engine.labels(&(&room).into());
         match offer.pool().select_reservable(&demand, &labels) {
             Ok(_) => {
                 let new_mb = self.volumes.values().map(MissingVolume::size_mb).sum();
-                mismatches.extend(check_share(&self.app.role, new_mb, offer, cx));
+                mismatches.extend(check_share(
+                    &self.app.role,
+                    new_mb,
+                    offer,
+                    &cluster.growth,
+                    volumes,
+                ));
             }
             Err(shortage) => mismatches.extend(shortage),
         }
@@ -237,16 +251,23 @@ impl<'a> Creation<'a> {
 
     /// Creates the volumes in an offer that fits, and reserves the room of a new set. The volumes
     /// that exceed one ACCEPT follow with the agent's next offer.
-    pub fn carry_out(self, offer: &mut Offer, placements: &mut Placements, cx: &mut Context) {
+    pub fn carry_out(
+        self,
+        offer: &mut Offer,
+        placements: &mut Placements,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &mut Volumes,
+    ) {
         let agent = offer.agent().clone();
         for (key, new) in self.volumes {
-            let id = VolumeId::new(&key, cx.ids.next_uuid());
+            let id = VolumeId::new(&key, round.ids.next_uuid());
             let role = &self.app.role;
             let volume =
                 VolumeRecord::planned((id, key), role, &agent, new.size_mb(), new.fixed_mb);
 
             if !offer.is_full() {
-                _ = request_volume(volume, offer, cx);
+                _ = request_volume(volume, offer, round, cluster, volumes);
             }
         }
         if self.home.is_some() {
@@ -255,12 +276,12 @@ impl<'a> Creation<'a> {
 
         let id = RoomId::of(self.app);
         for (app, _) in self.set.instances() {
-            cx.rooms.get_or_create(&id, &agent.id).add_wanted(&app.id, super::room_for(app));
+            cluster.rooms.get_or_create(&id, &agent.id).add_wanted(&app.id, super::room_for(app));
             if let Some(placement) = placements.get_mut(&app.id) {
                 placement.add(&agent);
             }
         }
-        offer.adjust_room(&id, cx);
+        offer.adjust_room(&id, round.now, cluster);
     }
 }
 
@@ -268,12 +289,14 @@ impl<'a> Creation<'a> {
 pub(crate) fn request_volume(
     volume: VolumeRecord,
     offer: &mut Offer,
-    cx: &mut Context,
+    round: &mut Round,
+    cluster: &Cluster,
+    volumes: &mut Volumes,
 ) -> Result<(), Vec<Mismatch>> {
-    offer.create_volume(&volume, cx)?;
+    offer.create_volume(&volume, cluster)?;
 
-    cx.set_timer(Timer::NewVolume(volume.id().clone()), Some(CREATION_TIMEOUT));
-    cx.volumes.request_view(volume, cx.now.mono_ns);
+    round.set_timer(Timer::NewVolume(volume.id().clone()), Some(CREATION_TIMEOUT));
+    volumes.request_view(volume, round.now.mono_ns);
     Ok(())
 }
 
@@ -282,15 +305,16 @@ pub(crate) fn check_share(
     role: &str,
     new_mb: u64,
     offer: &Offer,
-    cx: &Context,
+    growth: &VolumeGrowth,
+    volumes: &Volumes,
 ) -> Option<Mismatch> {
     let agent = &offer.agent().id;
     let is_of_team = |other: &str| top_level_role(other) == top_level_role(role);
-    let held = cx.volumes.views_on(agent).filter(|volume| is_of_team(volume.role()));
+    let held = volumes.views_on(agent).filter(|volume| is_of_team(volume.role()));
     let held_mb = held.map(|volume| volume.size_mb()).sum();
 
     let free = offer.pool().remaining().filter(|resource| resource.reservations.is_empty());
-    cx.growth.check_share(agent, role, held_mb, new_mb, free.disk_mb().to_f64() as u64)
+    growth.check_share(agent, role, held_mb, new_mb, free.disk_mb().to_f64() as u64)
 }
 
 /// Checks that the offer's agent may get a further instance of `app`, whatever its resources are.
@@ -299,10 +323,11 @@ pub(crate) fn check_agent(
     network: &NetworkMode,
     offer: &Offer,
     placements: &Placements,
-    cx: &Context,
+    cluster: &Cluster,
+    images: ImageView,
 ) -> Vec<Mismatch> {
     let agent = offer.agent();
-    let mut mismatches = check_machine(app, network, agent, cx);
+    let mut mismatches = check_machine(app, network, agent, cluster, images);
     mismatches.extend(offer.check_agent_support(app));
     if let Some(placement) = placements.get(&app.id) {
         mismatches.extend(placement.check(agent, app.instances));
@@ -315,13 +340,14 @@ pub(crate) fn check_member(
     app: &App,
     offer: &Offer,
     placements: &Placements,
-    cx: &Context,
+    cluster: &Cluster,
+    images: ImageView,
 ) -> Vec<Mismatch> {
     let agent = offer.agent();
-    let mut mismatches = check_agent(app, &app.task_network(), offer, placements, cx);
+    let mut mismatches = check_agent(app, &app.task_network(), offer, placements, cluster, images);
 
     // No offer has the ports that an earlier release of the app holds.
-    if cx.agents.instances(&agent.id).iter().all(|instance| instance.app != app.id) {
+    if cluster.agents.instances(&agent.id).iter().all(|instance| instance.app != app.id) {
         mismatches.extend(offer.check_room(&demand_outside_room(app)));
     }
     mismatches

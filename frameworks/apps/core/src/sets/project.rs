@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use mezzo_apps_model::{App, PathId, VolumeKey};
+use mezzo_apps_volumes::Volumes;
 use mezzo_instances::deliberate_bug::{Bug, is_on};
 use mezzo_proto::v1::scheduler;
 use mezzo_toolkit::{Placement, Rejections, Statement};
@@ -11,10 +12,13 @@ use mezzo_types::AgentId;
 use super::creation::{Ban, Creation, Placements};
 use super::user::User;
 use super::{VolumeSet, room_for};
-use crate::context::Context;
+use crate::built_images::ImageView;
+use crate::cluster::{Cluster, InstanceEngine};
 use crate::offer::Offer;
 use crate::rooms::{RoomId, Share, Site, Size};
-use crate::{VolumePhase, VolumeRecord, volume_deletions};
+use crate::round::Round;
+use crate::store::Store;
+use crate::{Config, VolumePhase, VolumeRecord, volume_deletions};
 
 /// The offers that a project waits for in one role.
 #[derive(Default)]
@@ -99,54 +103,78 @@ impl ProjectSets {
     }
 
     /// Acts on the changes of users, volumes and rooms.
-    pub fn review(&mut self, cx: &mut Context) {
+    pub fn review(&mut self, round: &mut Round, cluster: &mut Cluster, volumes: &mut Volumes) {
         if std::mem::take(&mut self.has_stale_sets) {
-            self.sets = self.compute_sets(cx);
+            self.sets = self.compute_sets(volumes);
             self.rejections.clear();
         }
 
-        self.store_mount_options(cx);
-        self.destroy_abandoned_volumes(cx);
-        let shares = self.shares(cx);
-        self.needs_revive |= cx.rooms.set_shares(&self.id, shares);
+        self.store_mount_options(volumes);
+        self.destroy_abandoned_volumes(&mut round.store, &mut cluster.engine, volumes);
+        let shares = self.shares(volumes);
+        self.needs_revive |= cluster.rooms.set_shares(&self.id, shares);
 
-        let mut wishes = self.wishes_for_upkeep(cx);
-        self.add_wishes_for_creation(&mut wishes, cx);
-        self.ask_for_offers(wishes, cx);
+        let mut wishes = self.wishes_for_upkeep(&round.config, cluster, volumes);
+        self.add_wishes_for_creation(&mut wishes, round, cluster, volumes);
+        self.ask_for_offers(wishes, round, &mut cluster.engine);
     }
 
     /// Creates the missing volumes for which the offers to `role` have room.
-    pub fn create_volumes(&mut self, role: &str, offers: &mut [Offer], cx: &mut Context) {
+    pub fn create_volumes(
+        &mut self,
+        role: &str,
+        offers: &mut [Offer],
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &mut Volumes,
+        images: ImageView,
+    ) {
         if !self.awaited_roles.contains(role) {
             return;
         }
 
-        let mut placements = self.placements(cx);
+        let mut placements = self.placements(volumes);
         // The new sets of an app are alike, so the first failure decides for the rest.
         let mut unplaceable = BTreeSet::new();
         for set in &self.sets {
-            let Some(creation) = Creation::of(set, &self.users, cx) else { continue };
+            let Some(creation) = Creation::of(set, &self.users, &round.config, volumes) else {
+                continue;
+            };
             let app = creation.app;
             let is_hopeless = creation.home.is_none() && unplaceable.contains(&app.id);
-            if app.role != role || is_hopeless || creation.ban(cx).is_some() {
+            if app.role != role
+                || is_hopeless
+                || creation.ban(round, &cluster.last_restore, volumes).is_some()
+            {
                 continue;
             }
 
             let rejections = self.rejections.entry(app.id.clone()).or_default();
-            if let Some(offer) = creation.choose(offers, &placements, rejections, cx) {
-                creation.carry_out(offer, &mut placements, cx);
+            let fits = |offer: &&mut Offer| {
+                let mismatches =
+                    creation.check(offer, &placements, round, cluster, volumes, images);
+                let fits = mismatches.is_empty();
+                if !fits {
+                    rejections.record(offer.agent(), mismatches);
+                }
+                fits
+            };
+            if let Some(offer) =
+                creation.candidates(offers, &placements, cluster, volumes).into_iter().find(fits)
+            {
+                creation.carry_out(offer, &mut placements, round, cluster, volumes);
             } else if creation.home.is_none() {
                 unplaceable.insert(&app.id);
             }
         }
     }
 
-    fn compute_sets(&self, cx: &Context) -> Vec<VolumeSet> {
+    fn compute_sets(&self, volumes: &Volumes) -> Vec<VolumeSet> {
         let mut sets = Vec::new();
         for mut set in VolumeSet::all(self.users.values().flat_map(User::members)) {
             // An earlier release can connect volumes on different agents, for example through an
             // index that it never had. It must not draw new volumes away from their users.
-            if set.is_split(&cx.volumes) {
+            if set.is_split(volumes) {
                 set.members.retain(|(app, _)| self.is_newest(app));
                 sets.extend(VolumeSet::all(set.members));
             } else {
@@ -161,12 +189,12 @@ impl ProjectSets {
         newest.is_some_and(|newest| newest.version == app.version)
     }
 
-    fn placements(&self, cx: &Context) -> Placements {
-        self.placements_without(&BTreeSet::new(), cx)
+    fn placements(&self, volumes: &Volumes) -> Placements {
+        self.placements_without(&BTreeSet::new(), volumes)
     }
 
     /// Returns the constraints of the apps, with the agents of the sets that lack `keys`.
-    pub fn placements_without(&self, keys: &BTreeSet<VolumeKey>, cx: &Context) -> Placements {
+    pub fn placements_without(&self, keys: &BTreeSet<VolumeKey>, volumes: &Volumes) -> Placements {
         let mut placements = Placements::new();
         for app in self.users.values().filter_map(|user| user.releases.first()) {
             let constraints = [app.plain_constraints(), app.pattern_constraints()].concat();
@@ -175,7 +203,7 @@ impl ProjectSets {
 
         // The sets of an earlier release must not keep its successor from their agents.
         for set in self.sets.iter().filter(|set| set.volumes.is_disjoint(keys)) {
-            let Some(home) = set.home(&cx.volumes) else { continue };
+            let Some(home) = set.home(volumes) else { continue };
             for (app, _) in &set.members {
                 if self.is_newest(app)
                     && let Some(placement) = placements.get_mut(&app.id)
@@ -189,7 +217,7 @@ impl ProjectSets {
 
     /// Copies the hard limits and the presence of files into the records, where they outlast the
     /// definitions.
-    fn store_mount_options(&self, cx: &mut Context) {
+    fn store_mount_options(&self, volumes: &mut Volumes) {
         let mut sizes: BTreeMap<VolumeKey, Option<u64>> = BTreeMap::new();
         let mut deliveries: BTreeMap<VolumeKey, bool> = BTreeMap::new();
         let instances = self.sets.iter().flat_map(VolumeSet::instances);
@@ -205,15 +233,20 @@ impl ProjectSets {
         }
 
         for (key, size) in sizes {
-            cx.volumes.set_fixed_size(&key, size);
+            volumes.set_fixed_size(&key, size);
         }
         for (key, has_content) in deliveries {
-            cx.volumes.set_receives_files(&key, has_content);
+            volumes.set_receives_files(&key, has_content);
         }
     }
 
     /// Destroys the deleted volumes whose tasks have ended.
-    fn destroy_abandoned_volumes(&self, cx: &mut Context) {
+    fn destroy_abandoned_volumes(
+        &self,
+        store: &mut Store,
+        engine: &mut InstanceEngine,
+        volumes: &mut Volumes,
+    ) {
         let is_abandoned = |volume: &&VolumeRecord| {
             if volume.phase() != VolumePhase::Deleted {
                 return is_on(Bug::DeletesUnmountedVolumes)
@@ -224,19 +257,19 @@ impl ProjectSets {
             self.users.values().all(|user| !user.activity.stopping.contains(&mount))
         };
 
-        let abandoned = cx.volumes.of_project(&self.id).filter(is_abandoned);
+        let abandoned = volumes.of_project(&self.id).filter(is_abandoned);
         for id in Vec::from_iter(abandoned.map(|volume| volume.id().clone())) {
-            volume_deletions::request_if_deleted(&id, cx);
+            volume_deletions::request_if_deleted(&id, store, engine, volumes);
         }
     }
 
-    fn shares(&self, cx: &Context) -> BTreeMap<Site, BTreeMap<PathId, Share>> {
+    fn shares(&self, volumes: &Volumes) -> BTreeMap<Site, BTreeMap<PathId, Share>> {
         // An instance gets room for its largest release, so that an update and its rollback fit.
         let mut sizes: BTreeMap<(Site, &PathId, u32), Size> = BTreeMap::new();
         for set in &self.sets {
             // A set that moves has room on both agents, so that it can start on either.
-            let prepared = set.volumes.iter().find_map(|key| cx.volumes.incoming(key));
-            let agents = set.home(&cx.volumes).into_iter().chain(prepared.map(|new| new.agent()));
+            let prepared = set.volumes.iter().find_map(|key| volumes.incoming(key));
+            let agents = set.home(volumes).into_iter().chain(prepared.map(|new| new.agent()));
 
             for agent in agents {
                 for (app, index) in &set.members {
@@ -261,7 +294,7 @@ impl ProjectSets {
         }
 
         // A room without shares may still have to be freed.
-        for volume in cx.volumes.of_project(&self.id) {
+        for volume in volumes.of_project(&self.id) {
             shares.entry((volume.role().to_owned(), volume.agent().id.clone())).or_default();
         }
         shares
@@ -269,24 +302,29 @@ impl ProjectSets {
 
     /// Returns the wishes of the rooms and volumes that exist. A wish needs no demand, because the
     /// master offers each agent that has unused reservations of the role.
-    fn wishes_for_upkeep(&self, cx: &Context) -> BTreeMap<String, Wish> {
+    fn wishes_for_upkeep(
+        &self,
+        config: &Config,
+        cluster: &Cluster,
+        volumes: &Volumes,
+    ) -> BTreeMap<String, Wish> {
         let mut wishes: BTreeMap<String, Wish> = BTreeMap::new();
-        for ((role, agent), room) in cx.rooms.of_project(&self.id) {
+        for ((role, agent), room) in cluster.rooms.of_project(&self.id) {
             if room.is_settled() || self.is_held() {
                 continue;
             }
             let id = RoomId { project: self.id.clone(), role: role.clone() };
-            let labels = cx.engine.labels(&(&id).into());
+            let labels = cluster.engine.labels(&(&id).into());
             let statement = Statement::of_owner(&room.wanted_idle().demand(role), &labels, agent);
-            let demand = statement.and_then(|statement| statement.into_message(cx.config.preempt));
+            let demand = statement.and_then(|statement| statement.into_message(config.preempt));
             wishes.entry(role.clone()).or_default().demands.extend(demand);
         }
 
-        for volume in cx.volumes.of_project(&self.id) {
+        for volume in volumes.of_project(&self.id) {
             if !(volume.must_grow() || (volume.is_current() && volume.is_unconfirmed())) {
                 continue;
             }
-            let labels = cx.engine.labels(&(volume.id()).into());
+            let labels = cluster.engine.labels(&(volume.id()).into());
             let wanted = volume.demand(volume.wanted_mb());
             let statement = Statement::of_owner(&wanted, &labels, &volume.agent().id);
             let demand = statement.and_then(|statement| statement.into_message(false));
@@ -295,22 +333,30 @@ impl ProjectSets {
         wishes
     }
 
-    fn add_wishes_for_creation(&mut self, wishes: &mut BTreeMap<String, Wish>, cx: &mut Context) {
+    fn add_wishes_for_creation(
+        &mut self,
+        wishes: &mut BTreeMap<String, Wish>,
+        round: &Round,
+        cluster: &mut Cluster,
+        volumes: &Volumes,
+    ) {
         let mut former = std::mem::take(&mut self.rejections);
         let mut placements = None;
         for set in &self.sets {
-            let Some(creation) = Creation::of(set, &self.users, cx) else { continue };
+            let Some(creation) = Creation::of(set, &self.users, &round.config, volumes) else {
+                continue;
+            };
             let app = creation.app;
             self.rejections
                 .entry(app.id.clone())
                 .or_insert_with(|| former.remove(&app.id).unwrap_or_default());
 
-            match creation.ban(cx) {
+            match creation.ban(round, &cluster.last_restore, volumes) {
                 // Each search asks the master which agents are still missing.
-                Some(Ban::Restore) => cx.engine.search.intensify(cx.now),
+                Some(Ban::Restore) => cluster.engine.search.intensify(round.now),
                 Some(_) => {}
                 None => {
-                    let placements = placements.get_or_insert_with(|| self.placements(cx));
+                    let placements = placements.get_or_insert_with(|| self.placements(volumes));
                     let wish = wishes.entry(app.role.clone()).or_default();
                     wish.demands.extend(creation.statement(placements));
                     wish.has_new_set |= creation.home.is_none();
@@ -319,8 +365,12 @@ impl ProjectSets {
         }
     }
 
-    fn ask_for_offers(&mut self, wishes: BTreeMap<String, Wish>, cx: &mut Context) {
-        let engine = &mut cx.engine;
+    fn ask_for_offers(
+        &mut self,
+        wishes: BTreeMap<String, Wish>,
+        round: &mut Round,
+        engine: &mut InstanceEngine,
+    ) {
         for role in self.awaited_roles.extract_if(.., |role| !wishes.contains_key(role)) {
             engine.demands.withdraw_shared(&self.id, &role);
             engine.demands.remove_waiter(&role);
@@ -328,11 +378,11 @@ impl ProjectSets {
 
         let needs_revive = std::mem::take(&mut self.needs_revive);
         for (role, Wish { demands, has_new_set }) in wishes {
-            engine.demands.state_shared(cx.now, &self.id, &role, demands, has_new_set);
+            engine.demands.state_shared(round.now, &self.id, &role, demands, has_new_set);
             if self.awaited_roles.insert(role.clone()) {
                 engine.demands.add_waiter(&role);
             } else if needs_revive {
-                cx.wakeups.roles.insert(role);
+                round.wakeups.roles.insert(role);
             }
         }
     }

@@ -1,7 +1,7 @@
 //! The reasons why an app waits for its volumes, its room or their agent.
 
 use mezzo_apps_model::{App, PathId};
-use mezzo_apps_volumes::VolumeRefusal;
+use mezzo_apps_volumes::{VolumeRefusal, Volumes};
 use mezzo_toolkit::{AgentProfile, Demand, Mismatch, Rejections, mark_gone_advice};
 use mezzo_types::Quantities;
 
@@ -9,9 +9,10 @@ use super::creation::Creation;
 use super::project::ProjectSets;
 use super::user::User;
 use crate::Instance;
-use crate::context::Context;
+use crate::cluster::Cluster;
 use crate::quota::Shortage;
 use crate::rooms::{RoomId, Size};
+use crate::round::Round;
 use crate::workload::Workload;
 
 /// The state of an app that mounts volumes.
@@ -19,14 +20,16 @@ pub(crate) struct MountReport<'a> {
     pub(super) project: &'a ProjectSets,
     pub(super) user: &'a User,
     pub(super) workload: &'a Workload,
-    pub(super) cx: &'a Context,
+    pub(super) round: &'a Round,
+    pub(super) cluster: &'a Cluster,
+    pub(super) volumes: &'a Volumes,
 }
 
 impl<'a> MountReport<'a> {
     /// Returns the reason why the app's tasks may run on the wrong volume, and cannot start again.
     pub fn doubt(&self) -> Option<VolumeRefusal> {
         let mut keys = self.user.members().flat_map(|(app, index)| app.volume_keys(index));
-        keys.find_map(|key| self.cx.volumes.check_view(&key).err())
+        keys.find_map(|key| self.volumes.check_view(&key).err())
     }
 
     /// Returns whether all volumes exist, so that only their agents can help.
@@ -64,17 +67,22 @@ impl<'a> MountReport<'a> {
     fn first_wait(&self) -> Option<(u32, VolumeRefusal)> {
         let app = self.workload.app();
         let mut indexes = self.user.indexes.iter();
-        indexes.find_map(|index| Some((*index, self.cx.volumes.agent_for(app, *index).err()?)))
+        indexes.find_map(|index| Some((*index, self.volumes.agent_for(app, *index).err()?)))
     }
 
     fn creation(&self, wait: &VolumeRefusal) -> Option<Creation<'a>> {
         let VolumeRefusal::Missing(key) = wait else { return None };
-        Creation::of(self.project.set_of(key)?, self.project.users(), self.cx)
+        Creation::of(
+            self.project.set_of(key)?,
+            self.project.users(),
+            &self.round.config,
+            self.volumes,
+        )
     }
 
     fn creation_phrase(&self, creation: &Creation, index: u32) -> String {
         let demand = creation.demand();
-        if let Some(ban) = creation.ban(self.cx) {
+        if let Some(ban) = creation.ban(self.round, &self.cluster.last_restore, self.volumes) {
             return ban.to_string();
         }
         if let Some(limit) = self.quota_phrase(&demand) {
@@ -99,7 +107,7 @@ impl<'a> MountReport<'a> {
         let mut unreachable =
             self.workload.instances().filter(|instance| instance.is_unreachable());
         unreachable.find_map(|Instance { app, index, agent, .. }| {
-            let home = self.cx.volumes.agent_for(app, *index).ok()??;
+            let home = self.volumes.agent_for(app, *index).ok()??;
             (home.id != agent.id).then(|| {
                 format!(
                     "the volumes of instance {index} are back on {}, but its task on the former \
@@ -115,13 +123,13 @@ impl<'a> MountReport<'a> {
     fn launch_phrase(&self, rejections: Option<&Rejections>) -> Option<String> {
         let app = self.workload.need().filter(|need| need.count > 0 && !need.is_delayed)?.app;
         let (_, index) = self.workload.due_slots(&app).next()?;
-        let home = self.cx.volumes.agent_for(&app, index).ok()??;
+        let home = self.volumes.agent_for(&app, index).ok()??;
 
         let mut rejections = rejections.into_iter().flat_map(Rejections::iter);
         let Some((_, rejection)) = rejections.find(|(agent, _)| **agent == home.id) else {
             return Some(self.absence_phrase(home, index));
         };
-        let lacking = Size::of(&app.demand()) - self.cx.rooms.idle(&app, &home.id);
+        let lacking = Size::of(&app.demand()) - self.cluster.rooms.idle(&app, &home.id);
         Some(format!(
             "instance {index} cannot start on {}, which has its volumes: {}",
             home.name(),
@@ -133,8 +141,8 @@ impl<'a> MountReport<'a> {
     fn update_phrase(&self) -> Option<String> {
         let app = self.workload.app();
         let index = self.workload.index_without_room()?;
-        let home = self.cx.volumes.agent_for(app, index).ok()??;
-        let room = self.cx.rooms.get(&RoomId::of(app), &home.id)?;
+        let home = self.volumes.agent_for(app, index).ok()??;
+        let room = self.cluster.rooms.get(&RoomId::of(app), &home.id)?;
         Some(format!(
             "instance {index} keeps running until {} has room for its replacement: {}",
             home.name(),
@@ -158,7 +166,7 @@ impl<'a> MountReport<'a> {
     }
 
     fn quota_phrase(&self, demand: &Demand) -> Option<String> {
-        let quotas = self.cx.quotas.current(self.cx.now)?;
+        let quotas = self.cluster.quotas.current(self.round.now)?;
         let shortage =
             Shortage::find(quotas, &demand.role, &demand.quantities(), &Quantities::new())?;
         Some(format!("{shortage}; raise the limit with `mezzo quota set`"))
@@ -167,12 +175,12 @@ impl<'a> MountReport<'a> {
     fn absence_phrase(&self, home: &AgentProfile, index: u32) -> String {
         let host = home.name();
         let wait = format!("instance {index} waits for an offer of {host}, which has its volumes");
-        let condition = self.cx.engine.conditions().get(&home.id);
+        let condition = self.cluster.engine.conditions().get(&home.id);
         if condition.deactivated {
             return format!("{wait}, and is drained; `mezzo reactivate {host}` ends that");
         }
 
-        let is_up = self.cx.growth.has_agent(&home.id) && condition.suspicion.is_none();
+        let is_up = self.cluster.growth.has_agent(&home.id) && condition.suspicion.is_none();
         match self.replaceable_instance(index) {
             Some((app, index)) if !is_up => format!(
                 "{wait}; if that machine is lost, `mezzo app restore {app}` gets its last backup, \

@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
+use mezzo_apps_volumes::Volumes;
 use mezzo_toolkit::Mismatch;
+use mezzo_types::Now;
 
 use crate::VolumeRecord;
-use crate::context::Context;
+use crate::cluster::Cluster;
 use crate::offer::Offer;
 use crate::workloads::Workloads;
 
@@ -18,7 +20,7 @@ pub(super) fn tend_offered(
     volume: &VolumeRecord,
     offer: &mut Offer,
     workloads: &Workloads,
-    cx: &mut Context,
+    cluster: &Cluster,
 ) {
     // The reservation of a volume that was carried over also has the resources of its last task.
     // They pass to the room, which asks for them once that task is known to have ended.
@@ -28,32 +30,38 @@ pub(super) fn tend_offered(
     }
 
     if volume.must_grow() {
-        grow(volume, offer, cx);
+        grow(volume, offer, cluster);
     }
-    let reservation = cx.volume_reservation(volume.id());
+    let reservation = cluster.volume_reservation(volume.id());
     offer.change_reservation(|pool| reservation.free(pool));
 }
 
 /// Repeats the creation of an unused volume that the offer lacks. The master refuses a second
 /// volume with the same id, so this cannot replace data.
-pub(super) fn tend_absent(volume: &VolumeRecord, offer: &mut Offer, cx: &mut Context) {
+pub(super) fn tend_absent(
+    volume: &VolumeRecord,
+    offer: &mut Offer,
+    now: Now,
+    cluster: &Cluster,
+    volumes: &mut Volumes,
+) {
     if volume.may_have_data() || !volume.is_current() {
         return;
     }
 
     offer.await_next();
     match volume.missing_since_ns() {
-        Some(since_ns) if cx.now.since(since_ns) < ABSENCE => return,
+        Some(since_ns) if now.since(since_ns) < ABSENCE => return,
         // If the disk has filled meanwhile, the next offer brings another attempt.
-        Some(_) => _ = offer.create_volume(volume, cx),
+        Some(_) => _ = offer.create_volume(volume, cluster),
         None => {}
     }
-    cx.volumes.note_absence(volume.id(), cx.now.mono_ns);
+    volumes.note_absence(volume.id(), now.mono_ns);
 }
 
 /// Grows a volume as far as the offer allows.
-fn grow(volume: &VolumeRecord, offer: &mut Offer, cx: &Context) {
-    let reservation = cx.volume_reservation(volume.id());
+fn grow(volume: &VolumeRecord, offer: &mut Offer, cluster: &Cluster) {
+    let reservation = cluster.volume_reservation(volume.id());
     let mut grow_to = |size_mb| {
         let demand = volume.demand(size_mb);
         offer.change_reservation(|pool| reservation.take_grown(pool, &demand)).err()?.pop()

@@ -9,7 +9,7 @@ use mezzo_types::ResourceName;
 use super::misfit::{Closest, field_of_resource};
 use super::step::{Step, StepKind};
 use super::{Listing, PlannedApp};
-use crate::context::Context;
+use crate::Config;
 use crate::quota::Shortage;
 use crate::workload::may_preempt_anywhere;
 
@@ -63,14 +63,18 @@ pub(crate) struct TrialFindings {
 }
 
 impl TrialFindings {
-    pub(super) fn new(services: &[PlannedApp], listing: &Listing, cx: &Context) -> TrialFindings {
+    pub(super) fn new(
+        services: &[PlannedApp],
+        listing: &Listing,
+        config: &Config,
+    ) -> TrialFindings {
         let changed = services.iter().filter(|service| service.is_changed);
         TrialFindings {
             obstacles: Vec::new(),
             is_incomplete: false,
             changed: changed.map(|service| service.app.id.clone()).collect(),
             absent_count: listing.absent.len(),
-            may_preempt: cx.config.preempt,
+            may_preempt: config.preempt,
         }
     }
 

@@ -18,10 +18,13 @@ use mezzo_types::{AgentId, Quantities, ResourceName, Resources, UNRESERVED_ROLE}
 use super::gang_misfit::{GangMisfit, Shortfall};
 use super::relief::relieve;
 use super::{AppUsage, Listing, UNAVAILABLE, is_available};
-use crate::context::Context;
+use crate::Config;
+use crate::built_images::ImageView;
+use crate::cluster::Cluster;
 use crate::gangs::placement::tied_groups;
 use crate::offer::Offer;
 use crate::quota::{Quotas, Shortage, quantities_of};
+use crate::round::Round;
 use crate::workload::check_machine;
 
 /// The number of a gang's tasks on each agent.
@@ -40,7 +43,9 @@ pub(crate) struct GangTrial<'a> {
     size: u32,
     task: Demand,
     listing: &'a Listing,
-    cx: &'a Context,
+    round: &'a Round,
+    cluster: &'a Cluster,
+    images: ImageView<'a>,
     /// The agents that take no task.
     rejections: Rejections,
     /// The host names of the agents on which apps take the room of a task.
@@ -49,7 +54,13 @@ pub(crate) struct GangTrial<'a> {
 
 impl<'a> GangTrial<'a> {
     /// Returns `None` if `app` is no gang.
-    pub fn new(app: &'a App, listing: &'a Listing, cx: &'a Context) -> Option<GangTrial<'a>> {
+    pub fn new(
+        app: &'a App,
+        listing: &'a Listing,
+        round: &'a Round,
+        cluster: &'a Cluster,
+        images: ImageView<'a>,
+    ) -> Option<GangTrial<'a>> {
         let size = app.gang()?.size;
         let rejections = Rejections::default();
         Some(GangTrial {
@@ -57,7 +68,9 @@ impl<'a> GangTrial<'a> {
             size,
             task: app.demand(),
             listing,
-            cx,
+            round,
+            cluster,
+            images,
             rejections,
             occupied: Vec::new(),
         })
@@ -90,7 +103,7 @@ impl<'a> GangTrial<'a> {
     /// Returns whether the gang may evict tasks once the other jobs of its role have ended.
     pub fn may_evict(&self, apps: &AppUsage) -> bool {
         let quotas = self.listing.quotas.with_consumption(&self.app.role, &apps.by_role);
-        gang_may_evict(self.app, &quotas, self.cx)
+        gang_may_evict(self.app, &quotas, &self.round.config)
     }
 
     /// Chooses the agents on which the gang fits once only the apps that it cannot evict run there.
@@ -106,10 +119,10 @@ impl<'a> GangTrial<'a> {
         for agent in agents {
             let offer = self.imagine_unreserved(agent, &agent.free);
             let mut mismatches = self.check_agent(&offer);
-            if self.cx.agents.awaits_maintenance(&agent.id) {
+            if self.cluster.agents.awaits_maintenance(&agent.id) {
                 mismatches.push(Mismatch::Maintenance);
             }
-            if !is_available(agent, self.cx) {
+            if !is_available(agent, self.cluster) {
                 mismatches.push(UNAVAILABLE);
             }
             if !mismatches.is_empty() {
@@ -134,7 +147,7 @@ impl<'a> GangTrial<'a> {
 
     /// Returns an offer in which the reservations for gangs count as free.
     fn imagine_unreserved(&self, agent: &ListedAgent, resources: &Resources) -> Offer {
-        Offer::imagine(agent, &self.app.role, &relieve(resources, self.cx))
+        Offer::imagine(agent, &self.app.role, &relieve(resources, &self.cluster.engine))
     }
 
     /// Returns the number of tasks for which `pool` has the scalars, up to the gang's size.
@@ -163,8 +176,13 @@ impl<'a> GangTrial<'a> {
     }
 
     fn check_agent(&self, offer: &Offer) -> Vec<Mismatch> {
-        let mut mismatches =
-            check_machine(self.app, &self.app.task_network(), offer.agent(), self.cx);
+        let mut mismatches = check_machine(
+            self.app,
+            &self.app.task_network(),
+            offer.agent(),
+            self.cluster,
+            self.images,
+        );
         mismatches.extend(offer.check_agent_support(self.app));
         mismatches
     }
@@ -218,24 +236,24 @@ impl<'a> GangTrial<'a> {
 
 /// Returns whether `app` is a gang, and a guarantee covers all its tasks. An eviction for a part of
 /// them would be in vain.
-fn gang_may_evict(app: &App, quotas: &Quotas, cx: &Context) -> bool {
+fn gang_may_evict(app: &App, quotas: &Quotas, config: &Config) -> bool {
     let Some(gang) = app.gang() else { return false };
     let needed = quantities_of(&app.demand(), gang.size);
-    cx.config.preempt
+    config.preempt
         && !quotas.is_preemptible(&app.role)
         && quotas.guarantees_against(&app.role, UNRESERVED_ROLE, &needed)
 }
 
 /// Returns whether a gang may evict tasks, and has a claim to its main resource that only evictions
 /// can meet soon. A guarantee of memory is no reason to take GPUs before other gangs.
-pub(crate) fn gang_has_victims(app: &App, quotas: &Quotas, cx: &Context) -> bool {
+pub(crate) fn gang_has_victims(app: &App, quotas: &Quotas, config: &Config) -> bool {
     let Some(gang) = app.gang() else { return false };
     let needed = quantities_of(&app.demand(), gang.size);
     let has_gpus = !needed.get(&ResourceName::GPUS).is_zero();
     let main = if has_gpus { ResourceName::GPUS } else { ResourceName::CPUS };
 
     let claim = Quantities::from_iter([(main.clone(), needed.get(&main))]);
-    gang_may_evict(app, quotas, cx)
+    gang_may_evict(app, quotas, config)
         && quotas.guarantees_against(&app.role, UNRESERVED_ROLE, &claim)
         && quotas.has_preemptible_use(&main)
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use mezzo_types::{AgentId, Resource, Resources};
 
 use super::Listing;
-use crate::context::Context;
+use crate::cluster::InstanceEngine;
 use crate::quota::Quotas;
 use crate::reservation_id::ReservationId;
 
@@ -18,13 +18,13 @@ pub(super) struct Relief {
 
 impl Relief {
     /// Visits all agents.
-    pub fn of(listing: &Listing, cx: &Context) -> Relief {
+    pub fn of(listing: &Listing, engine: &InstanceEngine) -> Relief {
         let mut relief = Relief { free: BTreeMap::new(), quotas: listing.quotas.clone() };
         for agent in &listing.agents {
             for resource in agent.free.iter() {
-                let Some(role) = role_of_gang(resource, cx) else { continue };
+                let Some(role) = role_of_gang(resource, engine) else { continue };
                 relief.quotas.release(role, &Resources::from_iter([resource.clone()]).quantities());
-                relief.free.entry(agent.id.clone()).or_insert_with(|| relieve(&agent.free, cx));
+                relief.free.entry(agent.id.clone()).or_insert_with(|| relieve(&agent.free, engine));
             }
         }
         relief
@@ -32,13 +32,13 @@ impl Relief {
 }
 
 /// Returns `resources` as they would be if the gangs freed their reservations.
-pub(super) fn relieve(resources: &Resources, cx: &Context) -> Resources {
-    let reserved = resources.filter(|resource| role_of_gang(resource, cx).is_some());
+pub(super) fn relieve(resources: &Resources, engine: &InstanceEngine) -> Resources {
+    let reserved = resources.filter(|resource| role_of_gang(resource, engine).is_some());
     resources.without(&reserved) + reserved.pop_reservation()
 }
 
 /// Returns the role of a resource that this scheduler has reserved for a gang.
-pub(crate) fn role_of_gang<'a>(resource: &'a Resource, cx: &Context) -> Option<&'a str> {
+pub(crate) fn role_of_gang<'a>(resource: &'a Resource, engine: &InstanceEngine) -> Option<&'a str> {
     let role = resource.reservation_role()?;
-    cx.engine.labels(&ReservationId::Gang(role.to_owned())).owns(resource).then_some(role)
+    engine.labels(&ReservationId::Gang(role.to_owned())).owns(resource).then_some(role)
 }

@@ -8,7 +8,8 @@ use mezzo_types::{AgentId, Resources};
 
 use super::{CHECKS_MAX, Listing, is_available};
 use crate::Instance;
-use crate::context::Context;
+use crate::built_images::ImageView;
+use crate::cluster::Cluster;
 use crate::offer::Offer;
 use crate::sets::{Placements, check_agent};
 use crate::workloads::Workloads;
@@ -20,10 +21,11 @@ pub(crate) fn without_room_elsewhere<'a>(
     mut instances: Vec<&'a Instance>,
     workloads: &Workloads,
     listing: &Listing,
-    cx: &Context,
+    cluster: &Cluster,
+    images: ImageView,
 ) -> Vec<&'a Instance> {
     let others =
-        listing.agents.iter().filter(|other| !leaves(&other.id) && is_available(other, cx));
+        listing.agents.iter().filter(|other| !leaves(&other.id) && is_available(other, cluster));
     let mut free: BTreeMap<&AgentId, Resources> = BTreeMap::new();
     let mut placements = Placements::new();
     let mut checks_left = CHECKS_MAX;
@@ -49,7 +51,7 @@ pub(crate) fn without_room_elsewhere<'a>(
 
             let offer =
                 Offer::imagine(other, &app.role, free.get(&other.id).unwrap_or(&other.free));
-            if check_agent(app, &network, &offer, &placements, cx).is_empty()
+            if check_agent(app, &network, &offer, &placements, cluster, images).is_empty()
                 && let Ok(taken) = offer.pool().clone().take(&demand)
             {
                 free.entry(&other.id)

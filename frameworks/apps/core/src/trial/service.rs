@@ -6,7 +6,7 @@ use std::sync::Arc;
 use mezzo_apps_model::{App, PathId};
 use mezzo_toolkit::Placement;
 
-use crate::context::Context;
+use crate::cluster::InstanceEngine;
 use crate::workload::{Workload, min_healthy_in_update};
 use crate::workloads::Workloads;
 use crate::{Catalog, Goal, Instance, Plan, Transition};
@@ -46,7 +46,7 @@ impl<'a> PlannedApp<'a> {
         plan: &'a Plan,
         catalog: &'a Catalog,
         workloads: &'a Workloads,
-        cx: &Context,
+        engine: &InstanceEngine,
     ) -> Vec<PlannedApp<'a>> {
         let mut ids = BTreeSet::from_iter(plan.apps.keys().chain(plan.named()));
         for id in plan.pruned() {
@@ -54,7 +54,7 @@ impl<'a> PlannedApp<'a> {
         }
 
         let mut services = Vec::new();
-        for id in ids.into_iter().filter(|id| !cx.engine.holds.contains(id)) {
+        for id in ids.into_iter().filter(|id| !engine.holds.contains(id)) {
             let transition = plan.apps.get(id);
             let old = catalog.app(id);
             let new = transition.map_or(old, |transition| transition.new.as_ref());

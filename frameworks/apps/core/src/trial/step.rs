@@ -5,12 +5,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use mezzo_apps_model::{App, PathId};
+use mezzo_apps_volumes::Volumes;
 use mezzo_toolkit::{AgentProfile, Demand};
 use mezzo_types::{AgentId, Quantities, Ranges, Resource, ResourceName, Resources, Scalar, Value};
 
 use super::{Listing, PlannedApp};
 use crate::Instance;
-use crate::context::Context;
+use crate::cluster::InstanceEngine;
 use crate::plan::CarryOver;
 use crate::rooms::{RoomId, Size, without_room};
 use crate::sets::{Creation, VolumeSet};
@@ -55,7 +56,8 @@ impl<'a> Step<'a> {
         sets: &'a [VolumeSet],
         carry_over: &'a CarryOver,
         listing: &Listing,
-        cx: &'a Context,
+        engine: &'a InstanceEngine,
+        volumes: &'a Volumes,
     ) -> Vec<Step<'a>> {
         let mut steps = Vec::new();
         for service in services.iter().filter(|service| !service.app.has_mounts()) {
@@ -67,15 +69,15 @@ impl<'a> Step<'a> {
         let by_id = BTreeMap::from_iter(services.iter().map(|service| (&service.app.id, service)));
         let is_tried = |app: &App| by_id.get(&app.id).is_some_and(|service| service.is_tried());
         // While a name has rival volumes, the set's agent is unknown.
-        for set in sets.iter().filter(|set| set.doubt(&cx.volumes).is_none()) {
+        for set in sets.iter().filter(|set| set.doubt(volumes).is_none()) {
             let mut carried = carry_over.volumes.iter();
             let carried = carried.find(|volume| set.volumes.contains(volume.key()));
             let creation = match carried {
                 Some(_) => None,
-                None => Creation::for_members(set, is_tried, cx),
+                None => Creation::for_members(set, is_tried, volumes),
             };
 
-            let Some(home) = set.home(&cx.volumes).or(carried.map(|volume| volume.agent())) else {
+            let Some(home) = set.home(volumes).or(carried.map(|volume| volume.agent())) else {
                 steps.extend(creation.map(|creation| Step::of_new_set(set, creation, &by_id)));
                 continue;
             };
@@ -86,7 +88,7 @@ impl<'a> Step<'a> {
                     && service.is_tried()
                     && service.staying.iter().all(|instance| instance.index != *index)
                 {
-                    steps.push(Step::at_home(service, *index, home, listing, cx));
+                    steps.push(Step::at_home(service, *index, home, listing, engine));
                 }
             }
         }
@@ -123,7 +125,7 @@ impl<'a> Step<'a> {
         index: u32,
         home: &'a AgentProfile,
         listing: &Listing,
-        cx: &Context,
+        engine: &InstanceEngine,
     ) -> Step<'a> {
         let mut outdated = service.outdated.iter().copied();
         let old = outdated.find(|old| old.index == index && old.agent.id == home.id);
@@ -133,7 +135,7 @@ impl<'a> Step<'a> {
         if let Some(stored) = service.old.filter(|stored| has_share(stored, index))
             && let Some(agent) = listing.agent(&home.id)
         {
-            let room = cx.engine.labels(&(&RoomId::of(stored)).into());
+            let room = engine.labels(&(&RoomId::of(stored)).into());
             let idle = Size::of_resources(&agent.free.filter(|resource| room.owns(resource)));
             let used = Size::of(&held);
             let share = (used + idle.min(Size::of(&stored.demand()) - used)).demand(&held.role);

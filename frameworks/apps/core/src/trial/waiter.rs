@@ -5,7 +5,7 @@ use mezzo_types::{AgentId, Quantities, Resources, UNRESERVED_ROLE};
 
 use super::relief::{Relief, relieve};
 use super::{CHECKS_MAX, Listing, is_available};
-use crate::context::Context;
+use crate::cluster::Cluster;
 use crate::quota::{Quotas, Shortage};
 
 /// The part that the reservation has in the wait of a task.
@@ -21,16 +21,16 @@ pub(crate) enum WaitVerdict {
 
 pub(crate) struct WaiterTrial<'a> {
     listing: &'a Listing,
-    cx: &'a Context,
+    cluster: &'a Cluster,
     /// The quotas as they would be without the reservation.
     relieved_quotas: Quotas,
     checks_left: usize,
 }
 
 impl<'a> WaiterTrial<'a> {
-    pub fn new(listing: &'a Listing, cx: &'a Context) -> WaiterTrial<'a> {
-        let relieved_quotas = Relief::of(listing, cx).quotas;
-        WaiterTrial { listing, cx, relieved_quotas, checks_left: CHECKS_MAX }
+    pub fn new(listing: &'a Listing, cluster: &'a Cluster) -> WaiterTrial<'a> {
+        let relieved_quotas = Relief::of(listing, &cluster.engine).quotas;
+        WaiterTrial { listing, cluster, relieved_quotas, checks_left: CHECKS_MAX }
     }
 
     /// Tries a task on all agents. A reservation on one agent can block a task on another agent,
@@ -58,9 +58,9 @@ impl<'a> WaiterTrial<'a> {
 
             // The listing does not say which tasks the master could evict.
             let resources = if may_evict { &agent.total } else { &agent.free };
-            if is_available(agent, self.cx)
-                && (task.agent.is_some() || !self.cx.agents.awaits_maintenance(&agent.id))
-                && fits(task, &relieve(resources, self.cx), &self.relieved_quotas)
+            if is_available(agent, self.cluster)
+                && (task.agent.is_some() || !self.cluster.agents.awaits_maintenance(&agent.id))
+                && fits(task, &relieve(resources, &self.cluster.engine), &self.relieved_quotas)
                 && suits(&AgentProfile::of(&agent.empty_offer(&task.role)))
             {
                 if fits(task, resources, quotas) {

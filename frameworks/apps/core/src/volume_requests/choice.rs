@@ -4,8 +4,11 @@
 
 use std::collections::BTreeSet;
 
+use mezzo_apps_volumes::Volumes;
+
 use super::stop_users;
-use crate::context::Context;
+use crate::cluster::{Cluster, InstanceEngine};
+use crate::round::Round;
 use crate::sets::Sets;
 use crate::workloads::Workloads;
 use crate::{ChoiceError, Error, Listing, VolumeId, VolumeRecord};
@@ -16,37 +19,49 @@ pub(crate) fn choose(
     listing: &Listing,
     sets: &Sets,
     workloads: &mut Workloads,
-    cx: &mut Context,
+    round: &mut Round,
+    cluster: &mut Cluster,
+    volumes: &mut Volumes,
 ) -> Result<(), Error> {
-    let grants = cx.grants().for_choices(ids)?;
+    let grants = cluster.grants(volumes).for_choices(ids)?;
     let all = Vec::from_iter(grants.iter().flat_map(|grant| grant.chosen()).cloned());
 
     // An agent that joins again keeps its volumes, but gets a new id.
     for id in &all {
         if let Some(agent) = listing.holder(id) {
-            cx.volumes.note_agent(id, agent);
+            volumes.note_agent(id, agent);
         }
     }
 
-    let chosen = Vec::from_iter(all.iter().filter_map(|id| cx.volumes.get(id)));
+    let chosen = Vec::from_iter(all.iter().filter_map(|id| volumes.get(id)));
     for volume in &chosen {
-        check_users(volume, &chosen, sets, workloads, cx)?;
-        check_agent(volume, listing, cx)?;
+        check_users(volume, &chosen, sets, workloads, volumes)?;
+        check_agent(volume, listing, &cluster.engine, volumes)?;
     }
 
     for grant in grants {
-        let Some(first) = grant.chosen().first().and_then(|id| cx.volumes.get(id)).cloned() else {
+        let Some(first) = grant.chosen().first().and_then(|id| volumes.get(id)).cloned() else {
             continue;
         };
         let losers = BTreeSet::from_iter(grant.losers().iter().filter_map(VolumeId::instance));
-        cx.volumes.replace(grant, cx.last_restore.open_since());
+        volumes.replace(grant, cluster.last_restore.open_since());
 
         if let Some(instance) = first.reservation() {
-            workloads.change(&instance.app, |own| own.take_volumes(&instance, &losers, cx));
+            workloads.change(&instance.app, |own| {
+                own.take_volumes(&instance, &losers, round, cluster, volumes)
+            });
         } else {
-            stop_users(&[first.key().clone()].into(), Some(first.agent()), sets, workloads, cx);
+            stop_users(
+                &[first.key().clone()].into(),
+                Some(first.agent()),
+                sets,
+                workloads,
+                round,
+                cluster,
+                volumes,
+            );
             // The search takes the inventory that a reinstated view needs.
-            cx.engine.search.start_soon(cx.now);
+            cluster.engine.search.start_soon(round.now);
         }
     }
     Ok(())
@@ -59,26 +74,26 @@ fn check_users(
     chosen: &[&VolumeRecord],
     sets: &Sets,
     workloads: &Workloads,
-    cx: &Context,
+    volumes: &Volumes,
 ) -> Result<(), ChoiceError> {
     let key = volume.key();
-    if let Some(own) = volume.reservation().and_then(|id| cx.volumes.of_instance(&id)) {
+    if let Some(own) = volume.reservation().and_then(|id| volumes.of_instance(&id)) {
         let workload = workloads.get(&key.project).filter(|workload| !workload.is_removed());
         let is_usable = workload.is_some_and(|workload| own.fits(workload.app()));
-        if is_usable || cx.volumes.conflict(volume).is_some() {
+        if is_usable || volumes.conflict(volume).is_some() {
             return Ok(());
         }
         return Err(ChoiceError::Unusable(key.clone()));
     }
 
     let Some(set) = sets.set_of(key) else { return Ok(()) };
-    if set.is_split(&cx.volumes) || set.doubt(&cx.volumes).is_some() {
+    if set.is_split(volumes) || set.doubt(volumes).is_some() {
         return Ok(());
     }
 
     let after = set.volumes.iter().filter_map(|key| {
         let mut views = chosen.iter().copied().filter(|other| other.is_view());
-        views.find(|other| other.key() == key).or(cx.volumes.current(key))
+        views.find(|other| other.key() == key).or(volumes.current(key))
     });
     let elsewhere = after.filter(|other| other.agent().id != volume.agent().id);
     let others = Vec::from_iter(elsewhere.map(|other| other.key().to_string())).join(", ");
@@ -90,9 +105,14 @@ fn check_users(
 
 /// Refuses to take apps from a usable volume to an agent that is drained or gone. A user may choose
 /// an agent that is cut off, because its tasks may still be writing the newest data.
-fn check_agent(volume: &VolumeRecord, listing: &Listing, cx: &Context) -> Result<(), ChoiceError> {
-    let is_contested = cx.volumes.conflict(volume).is_some();
-    let usable = cx.volumes.claimants(volume).filter(|other| is_contested || other.is_current());
+fn check_agent(
+    volume: &VolumeRecord,
+    listing: &Listing,
+    engine: &InstanceEngine,
+    volumes: &Volumes,
+) -> Result<(), ChoiceError> {
+    let is_contested = volumes.conflict(volume).is_some();
+    let usable = volumes.claimants(volume).filter(|other| is_contested || other.is_current());
     let mut agents = usable.map(|other| &other.agent().id);
 
     let agent = volume.agent();
@@ -105,7 +125,7 @@ fn check_agent(volume: &VolumeRecord, listing: &Listing, cx: &Context) -> Result
     if listing.has_left(&agent.id) {
         return Err(ChoiceError::Departed { key, host });
     }
-    if cx.engine.conditions().get(&agent.id).deactivated {
+    if engine.conditions().get(&agent.id).deactivated {
         return Err(ChoiceError::Drained { key, host });
     }
     Ok(())

@@ -4,11 +4,12 @@
 //! the set's jobs.
 
 use mezzo_apps_model::{App, PathId};
-use mezzo_apps_volumes::{Grant, Replacing, Selector};
+use mezzo_apps_volumes::{Grant, Replacing, Selector, Volumes};
 use mezzo_toolkit::OwnedVolume;
 
 use super::stop_users;
-use crate::context::Context;
+use crate::cluster::Cluster;
+use crate::round::Round;
 use crate::sets::{Sets, VolumeSet};
 use crate::workloads::Workloads;
 use crate::{Catalog, Error, Instance, Irreplaceable};
@@ -31,13 +32,15 @@ impl Replacement {
         catalog: &Catalog,
         sets: &Sets,
         workloads: &Workloads,
-        cx: &Context,
+        cluster: &Cluster,
+        volumes: &Volumes,
     ) -> Result<Replacement, Error> {
         let refusal = |reason| Error::NotReplaceable { app: id.clone(), index, reason };
         let Some((app, set)) = sets.of_instance(id, index) else {
             let app = catalog.app(id).ok_or_else(|| Error::UnknownApp(id.clone()))?;
-            let grant =
-                cx.grants().for_replacement(&Selector::of_instance(app, index), &app.role)?;
+            let grant = cluster
+                .grants(volumes)
+                .for_replacement(&Selector::of_instance(app, index), &app.role)?;
             let workload = workloads.get(id).ok_or_else(|| refusal(Irreplaceable::Missing))?;
             return Ok(Replacement::of_instance(
                 grant,
@@ -47,13 +50,13 @@ impl Replacement {
 
         let keys = set.map(|set| set.volumes.clone()).unwrap_or_default();
         let selector = Selector::of_project(&app.volume_project(), keys);
-        let grant = cx.grants().for_replacement(&selector, &app.role)?;
+        let grant = cluster.grants(volumes).for_replacement(&selector, &app.role)?;
         let set = set.ok_or_else(|| refusal(Irreplaceable::Missing))?;
-        if set.home(&cx.volumes).is_none() && set.doubt(&cx.volumes).is_none() {
+        if set.home(volumes).is_none() && set.doubt(volumes).is_none() {
             return Err(refusal(Irreplaceable::InProgress));
         }
 
-        let mut replacement = Replacement::of_set(grant, set, cx);
+        let mut replacement = Replacement::of_set(grant, set, volumes);
         let neighbours = catalog.apps(&selector.owner).filter(|own| own.id.parent() == id.parent());
         replacement.effects.extend(neighbours.filter_map(|job| migration_warning(job, set)));
         Ok(replacement)
@@ -80,7 +83,7 @@ impl Replacement {
         Replacement { grant, instance: Some(instance.clone()), effects, losses: losses.collect() }
     }
 
-    fn of_set(grant: Grant<Replacing>, set: &VolumeSet, cx: &Context) -> Replacement {
+    fn of_set(grant: Grant<Replacing>, set: &VolumeSet, volumes: &Volumes) -> Replacement {
         let group = &grant.selector().owner;
         let mut effects = Vec::new();
         for (member, index) in set.instances().filter(|(member, _)| member.mezzo.job.is_none()) {
@@ -92,7 +95,7 @@ impl Replacement {
         ));
 
         let mut losses = Vec::new();
-        for old in grant.losers().iter().filter_map(|id| cx.volumes.get(id)) {
+        for old in grant.losers().iter().filter_map(|id| volumes.get(id)) {
             let key = old.key();
             let host = old.agent().name();
             let id = old.id().short();
@@ -102,13 +105,23 @@ impl Replacement {
         Replacement { grant, instance: None, effects, losses }
     }
 
-    pub fn carry_out(self, sets: &Sets, workloads: &mut Workloads, cx: &mut Context) {
+    pub fn carry_out(
+        self,
+        sets: &Sets,
+        workloads: &mut Workloads,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &mut Volumes,
+    ) {
         let keys = self.grant.selector().keys.clone();
-        cx.volumes.replace(self.grant, None);
+        volumes.replace(self.grant, None);
 
         match self.instance {
-            Some(old) => _ = workloads.change(&old.id.app, |workload| workload.replace(&old, cx)),
-            None => stop_users(&keys, None, sets, workloads, cx),
+            Some(old) => {
+                _ = workloads
+                    .change(&old.id.app, |workload| workload.replace(&old, round, cluster, volumes))
+            }
+            None => stop_users(&keys, None, sets, workloads, round, cluster, volumes),
         }
     }
 }

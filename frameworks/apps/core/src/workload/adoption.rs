@@ -1,7 +1,7 @@
 //! A workload while its app is held, and the adoption of the instances that its records lacked.
 
 use mezzo_apps_model::PodResources;
-use mezzo_apps_volumes::{FormerInstance, InstanceDisks, VolumeCreation, VolumeRefusal};
+use mezzo_apps_volumes::{FormerInstance, InstanceDisks, VolumeCreation, VolumeRefusal, Volumes};
 use mezzo_instances::{Location, Stop};
 use mezzo_proto::v1::TaskState;
 use mezzo_types::{Resources, TaskId};
@@ -11,26 +11,32 @@ use super::replacements::Replacements;
 use super::slots::SlotKey;
 use super::target::{Mark, WorkloadKind, is_active};
 use super::{Workload, counted};
-use crate::context::Context;
+use crate::cluster::{Cluster, InstanceEngine};
 use crate::instance::Phase;
+use crate::round::Round;
 use crate::stray_instance::StrayInstance;
 use crate::{AdoptionMisfit, Goal, Instance, InstanceId, Task};
 
 impl Workload {
     /// Distrusts the records of a backup. Their ports may belong to other tasks by now.
-    pub fn distrust(&mut self, cx: &mut Context) {
+    pub fn distrust(&mut self, round: &mut Round, cluster: &mut Cluster, volumes: &mut Volumes) {
         // The new volumes may exist by now.
         if !self.record.replacements.is_empty() {
             self.record.replacements = Replacements::default();
-            self.save(cx);
+            self.save(&mut round.store);
         }
 
-        self.end_rebalance(Some("the masters were restored from a backup"), cx);
-        self.keep_volumes(cx);
+        self.end_rebalance(
+            Some("the masters were restored from a backup"),
+            round,
+            cluster,
+            volumes,
+        );
+        self.keep_volumes(round, cluster, volumes);
 
         for id in self.instances.ids(|_| true) {
-            cx.changed_instances.insert(id.clone());
-            self.instances.edit(&id, cx, |instance| {
+            round.changed_instances.insert(id.clone());
+            self.instances.edit(&id, round, cluster, volumes, |instance| {
                 instance.task.was_routed = false;
                 instance.task.is_stop_requested = false;
                 if instance.task.state == TaskState::TaskRunning {
@@ -67,7 +73,8 @@ impl Workload {
         &self,
         id: &InstanceId,
         stray: &StrayInstance,
-        cx: &Context,
+        engine: &InstanceEngine,
+        volumes: &Volumes,
     ) -> Option<AdoptionMisfit> {
         let app = self.app();
         let is_defined = |name: &str| {
@@ -78,8 +85,8 @@ impl Workload {
             }
         };
         let mut names = stray.statuses.keys().copied().filter_map(InstanceId::split_task);
-        let holds_volumes = |found: &Location| !cx.engine.volumes_in(&found.resources).is_empty();
-        let has_defined_volumes = match (self.instance(id), cx.volumes.left_by(id)) {
+        let holds_volumes = |found: &Location| !engine.volumes_in(&found.resources).is_empty();
+        let has_defined_volumes = match (self.instance(id), volumes.left_by(id)) {
             // The volumes have passed to the project since the backup.
             _ if app.predates_mounts()
                 && app.is_resident()
@@ -121,21 +128,29 @@ impl Workload {
 
     /// Makes a stray without a [`misfit`](Self::misfit) a foreign instance, which gets requests and
     /// counts as outdated.
-    pub fn add_stray(&mut self, id: &InstanceId, task_ids: &[TaskId], cx: &mut Context) {
-        let strays = task_ids.iter().filter_map(|task| cx.engine.holds.remove_stray(&id.app, task));
+    pub fn add_stray(
+        &mut self,
+        id: &InstanceId,
+        task_ids: &[TaskId],
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &mut Volumes,
+    ) {
+        let strays =
+            task_ids.iter().filter_map(|task| cluster.engine.holds.remove_stray(&id.app, task));
         let strays = Vec::from_iter(strays);
         let Some(location) = strays.iter().find_map(|stray| stray.location.as_deref()) else {
             return;
         };
         let Location { agent, ports, resources } = location;
         for task in task_ids {
-            cx.volumes.remove_stray(&agent.id, task);
+            volumes.remove_stray(&agent.id, task);
         }
 
         let tasks = Vec::from_iter(task_ids.iter().filter_map(InstanceId::split_task));
         let incarnation = tasks.iter().map(|(_, number)| *number).max().unwrap_or_default();
         let app = self.app().clone();
-        let mut task = Task::staged(&app, incarnation, ports.clone(), cx.time());
+        let mut task = Task::staged(&app, incarnation, ports.clone(), round.time());
 
         // A container without a reported task counts as finished.
         for container in &mut task.containers {
@@ -144,7 +159,7 @@ impl Workload {
             }
         }
 
-        let kept = cx.volumes.left_by(id).map(|volumes| volumes.former().precedence);
+        let kept = volumes.left_by(id).map(|left| left.former().precedence);
         let precedence = self.instance(id).map(|instance| instance.precedence).or(kept);
         let former = FormerInstance { precedence: precedence.unwrap_or(0), incarnation };
         let stored = self.instance(id).map(|instance| instance.index);
@@ -153,15 +168,20 @@ impl Workload {
             index: stored.or(id.first_index()).unwrap_or_else(|| self.empty_slot().1),
             role: &app.role,
             agent,
-            disks: &cx.engine.volumes_in(resources),
+            disks: &cluster.engine.volumes_in(resources),
         };
 
-        cx.volumes.note_progress(id, VolumeCreation::Used);
+        volumes.note_progress(id, VolumeCreation::Used);
         let stopped = Instance::stopped(own, former, &app);
         let found_size = Some(size_without_volumes(resources));
-        self.instances.launch(Instance { task, is_foreign: true, found_size, ..stopped }, cx);
+        self.instances.launch(
+            Instance { task, is_foreign: true, found_size, ..stopped },
+            round,
+            cluster,
+            volumes,
+        );
         for stray in &strays {
-            self.update(id, &stray.status, cx);
+            self.update(id, &stray.status, round, cluster, volumes);
         }
     }
 
@@ -210,9 +230,9 @@ impl Workload {
     }
 
     /// Describes the instances without a task whose volumes may lack the current data.
-    pub fn volume_doubts(&self, cx: &Context) -> Vec<String> {
+    pub fn volume_doubts(&self, cluster: &Cluster, volumes: &Volumes) -> Vec<String> {
         let mut doubts = Vec::new();
-        for conflict in cx.volumes.conflicts_of(self.app()) {
+        for conflict in volumes.conflicts_of(self.app()) {
             let index = conflict.first().key().index.unwrap_or(0);
             let slot = self.instances.slot((None, index));
             if !slot.iter().any(is_running) {
@@ -223,28 +243,30 @@ impl Workload {
             }
         }
 
-        doubts.extend(self.wait_for_agents(cx));
+        doubts.extend(self.wait_for_agents(cluster, volumes));
         doubts
     }
 
     /// Describes the first instance that does not start while a missing agent may have its data.
-    pub fn wait_for_agents(&self, cx: &Context) -> Option<String> {
-        if !cx.last_restore.lacks_agents() {
+    pub fn wait_for_agents(&self, cluster: &Cluster, volumes: &Volumes) -> Option<String> {
+        if !cluster.last_restore.lacks_agents() {
             return None;
         }
 
-        let grants = cx.grants();
+        let grants = cluster.grants(volumes);
         self.first_refusal(|index, instance| {
             grants.check_up_to_date(&grants.volumes_of_task(self.app(), index, instance))
         })
     }
 
     /// Describes the first instance with persistent volumes that gets no grant for its next task.
-    pub fn wait_for_grant(&self, cx: &Context) -> Option<String> {
+    pub fn wait_for_grant(&self, cluster: &Cluster, volumes: &Volumes) -> Option<String> {
         if self.kind() != WorkloadKind::Resident {
             return None;
         }
-        self.first_refusal(|index, own| cx.grants().for_launch(self.app(), index, own).map(drop))
+        self.first_refusal(|index, own| {
+            cluster.grants(volumes).for_launch(self.app(), index, own).map(drop)
+        })
     }
 
     /// Describes the first instance that should start, and for which `check` fails.
@@ -267,10 +289,10 @@ impl Workload {
     }
 
     /// Accepts the running tasks as the app's instances.
-    pub fn adopt(&mut self, cx: &mut Context) {
+    pub fn adopt(&mut self, round: &mut Round, cluster: &mut Cluster, volumes: &mut Volumes) {
         if self.kind() == WorkloadKind::Job {
             if self.instances.counts().tasks == 0 {
-                self.record.runs.stop(&mut self.instances, Stop::Retire, cx);
+                self.record.runs.stop(&mut self.instances, Stop::Retire, round, cluster, volumes);
             }
         } else {
             // New instances get new ids, because an agent that returns late may still use the old
@@ -278,20 +300,31 @@ impl Workload {
             let is_void =
                 |old: &Instance| old.is_idle() && !old.is_resident() && !old.has_completed();
             for id in self.instances.ids(is_void) {
-                self.instances.forget(&id, cx);
+                self.instances.forget(&id, round, cluster);
             }
         }
 
         for id in self.instances.ids(|instance| instance.is_foreign) {
-            self.claim_slot(&id, cx);
+            self.claim_slot(&id, round, cluster, volumes);
         }
 
-        self.scale_to(self.count_after_adoption(), "running tasks were adopted", cx);
-        self.resume(cx);
+        self.scale_to(
+            self.count_after_adoption(),
+            "running tasks were adopted",
+            round,
+            &mut cluster.peerings,
+        );
+        self.resume(round, cluster, volumes);
     }
 
     /// Ensures that a foreign instance with volumes shares its index with no other volumes.
-    fn claim_slot(&mut self, id: &InstanceId, cx: &mut Context) {
+    fn claim_slot(
+        &mut self,
+        id: &InstanceId,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &mut Volumes,
+    ) {
         let Some(instance) = self.instance(id).filter(|found| found.is_resident()).cloned() else {
             return;
         };
@@ -299,7 +332,7 @@ impl Workload {
         let mut rivals = self.instances.slot((None, instance.index)).to_vec();
         rivals.retain(|other| other.id != *id && other.goal <= Goal::Stopped);
         if instance.is_idle() && !rivals.iter().all(Instance::is_idle) {
-            self.instances.stop(id, Goal::Kept, Stop::Retire, cx);
+            self.instances.stop(id, Goal::Kept, Stop::Retire, round, cluster, volumes);
             return;
         }
 
@@ -308,38 +341,45 @@ impl Workload {
             // got its index. Replaced volumes still exist.
             if rival.is_idle()
                 && !rival.is_foreign
-                && cx.may_lack(&rival.id)
-                && let Some(old) = cx.volumes.of_instance(&rival.id)
-                && let Ok(grant) = cx.grants().for_retirement(&old)
+                && cluster.may_lack(&rival.id)
+                && let Some(old) = volumes.of_instance(&rival.id)
+                && let Ok(grant) = cluster.grants(volumes).for_retirement(&old)
             {
-                cx.volumes.replace(grant, None);
-                self.instances.stop(&rival.id, Goal::Replaced, Stop::Retire, cx);
+                volumes.replace(grant, None);
+                self.instances.stop(
+                    &rival.id,
+                    Goal::Replaced,
+                    Stop::Retire,
+                    round,
+                    cluster,
+                    volumes,
+                );
             } else {
-                self.instances.stop(&rival.id, Goal::Kept, Stop::Retire, cx);
+                self.instances.stop(&rival.id, Goal::Kept, Stop::Retire, round, cluster, volumes);
             }
         }
     }
 
     /// Restarts the timers after a hold, and writes the records that could not be written during
     /// it.
-    pub fn resume(&mut self, cx: &mut Context) {
+    pub fn resume(&mut self, round: &mut Round, cluster: &mut Cluster, volumes: &mut Volumes) {
         if let Some(job) = &self.instances.target().app.mezzo.job {
-            self.record.runs.skip_missed(job, cx.time());
-            self.record.runs.stop_ended(&mut self.instances, Stop::Retire, cx);
+            self.record.runs.skip_missed(job, round.time());
+            self.record.runs.stop_ended(&mut self.instances, Stop::Retire, round, cluster, volumes);
         }
         // No task has started during the hold, so a task shows that no user has left its volumes.
         for instance in self.instances().filter(|own| own.claims_volumes() && is_running(own)) {
-            cx.volumes.trust(&instance.id);
+            volumes.trust(&instance.id);
         }
 
-        self.update_target(cx);
+        self.update_target(round, &mut cluster.peerings);
         self.may_have_excluded_agents = true;
         for instance in self.instances.iter() {
-            cx.changed_instances.insert(instance.id.clone());
-            self.instances.set_timer(instance, cx);
+            round.changed_instances.insert(instance.id.clone());
+            self.instances.set_timer(instance, round, cluster, volumes);
         }
-        self.restart_deadline(cx);
-        self.save(cx);
+        self.restart_deadline(round);
+        self.save(&mut round.store);
     }
 }
 

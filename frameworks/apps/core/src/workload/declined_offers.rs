@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use mezzo_apps_model::{App, GANG_SIZE_MAX};
-use mezzo_types::AgentId;
+use mezzo_types::{AgentId, Now};
 
-use crate::context::Context;
+use crate::agents::Agents;
 use crate::offer::Offer;
 
 /// Time for which the resources of a declined offer count as free. A wrong guess costs a conflict.
@@ -31,16 +31,19 @@ pub(super) struct DeclinedOffers(BTreeMap<AgentId, Declined>);
 impl DeclinedOffers {
     /// Stores the `current` offers, and returns the earlier offers of the other agents whose
     /// resources are probably still free.
-    pub fn exchange(&mut self, app: &App, current: &[Offer], cx: &Context) -> Vec<Offer> {
+    pub fn exchange(
+        &mut self,
+        app: &App,
+        current: &[Offer],
+        now: Now,
+        agents: &Agents,
+    ) -> Vec<Offer> {
         self.0.retain(|agent, Declined { offer, at_ns, load }| {
-            cx.now.since(*at_ns) < MEMORY
-                && offer.role() == app.role
-                && cx.agents.count(agent) <= *load
+            now.since(*at_ns) < MEMORY && offer.role() == app.role && agents.count(agent) <= *load
         });
 
         // Only a current offer shows how much is hidden for a replacement or for another gang.
-        let kept =
-            cx.agents.with_foreign_places(&app.id).chain(cx.agents.with_foreign_gang(&app.id));
+        let kept = agents.with_foreign_places(&app.id).chain(agents.with_foreign_gang(&app.id));
         for agent in kept.chain(current.iter().map(|offer| &offer.agent().id)) {
             self.0.remove(agent);
         }
@@ -52,8 +55,8 @@ impl DeclinedOffers {
         };
         for offer in current.iter().filter(has_room).take(OFFERS_MAX - self.0.len()) {
             let agent = offer.agent().id.clone();
-            let load = cx.agents.count(&agent);
-            self.0.insert(agent, Declined { offer: offer.clone(), at_ns: cx.now.mono_ns, load });
+            let load = agents.count(&agent);
+            self.0.insert(agent, Declined { offer: offer.clone(), at_ns: now.mono_ns, load });
         }
         earlier
     }

@@ -21,7 +21,7 @@
 //! - Starts of the app have failed twice on that agent within ten minutes.
 
 use mezzo_apps_model::App;
-use mezzo_apps_volumes::VolumeCreation;
+use mezzo_apps_volumes::{VolumeCreation, Volumes};
 use mezzo_proto::v1::scheduler;
 use mezzo_toolkit::{Demand, Mismatch, Placement, Rejections, Statement};
 use mezzo_types::AgentId;
@@ -29,10 +29,13 @@ use mezzo_types::AgentId;
 use super::Workload;
 use super::places::{additional_room, check_relaunch, kept_places};
 use super::target::{Mark, WorkloadKind};
-use crate::Instance;
-use crate::context::Context;
+use crate::built_images::ImageView;
+use crate::cluster::{Cluster, InstanceEngine};
+use crate::last_restore::LastRestore;
 use crate::queue::Need;
 use crate::rooms::RoomId;
+use crate::round::Round;
+use crate::{Config, Instance};
 
 /// Maximum number of places for which an app asks at once. A role with many demands gets all
 /// offers.
@@ -44,19 +47,26 @@ impl Workload {
         &self,
         need: &Need,
         rejections: &Rejections,
-        cx: &Context,
+        round: &Round,
+        cluster: &Cluster,
+        volumes: &Volumes,
+        images: ImageView,
     ) -> Vec<scheduler::Demand> {
         if need.app.has_mounts() {
-            return self.demands_at_home(&need.app, cx);
+            return self.demands_at_home(&need.app, &round.config, &cluster.engine, volumes);
         }
 
         let mut demands = Vec::new();
-        if self.wants_any_agent(need, rejections, cx) {
-            demands.extend(self.demands_on_any_agent(need, false, rejections, cx));
-        } else if self.kind() == WorkloadKind::PerAgent && self.bans(cx).is_empty() {
+        if self.wants_any_agent(need, rejections, round, &cluster.last_restore, volumes) {
+            demands
+                .extend(self.demands_on_any_agent(need, false, rejections, round, cluster, images));
+        } else if self.kind() == WorkloadKind::PerAgent
+            && self.bans(round, &cluster.last_restore, volumes).is_empty()
+        {
             // The scheduler knows only the agents that it was offered. Another agent may be full,
             // or on offer to an idle framework.
-            demands.extend(self.demands_on_any_agent(need, true, rejections, cx));
+            demands
+                .extend(self.demands_on_any_agent(need, true, rejections, round, cluster, images));
         }
         if self.seeks_move() {
             demands.extend(self.demand_for_move(&need.app));
@@ -64,8 +74,9 @@ impl Workload {
 
         if need.count > 0 && self.instances.target().is_pinned() {
             for instance in self.due_instances() {
-                let statement = self.relaunch_statement(instance, &need.app, cx);
-                let preempt = cx.config.preempt && !may_lack_volumes(instance, rejections, cx);
+                let statement = self.relaunch_statement(instance, &need.app, cluster, volumes);
+                let preempt =
+                    round.config.preempt && !may_lack_volumes(instance, rejections, volumes);
                 demands.extend(statement.and_then(|statement| statement.into_message(preempt)));
             }
         }
@@ -83,22 +94,28 @@ impl Workload {
 
         for instance in self.misfits() {
             let Some(extra) = self.instances.target().missing_room(instance) else { continue };
-            let owner = cx.engine.labels(&(&instance.id).into());
+            let owner = cluster.engine.labels(&(&instance.id).into());
             if let Some(statement) = Statement::of_owner(&extra, &owner, &instance.agent.id) {
-                demands.extend(statement.into_message(cx.config.preempt));
+                demands.extend(statement.into_message(round.config.preempt));
             }
         }
         demands
     }
 
     /// Asks for the agents that have the volumes of the next launches and replacements.
-    fn demands_at_home(&self, app: &App, cx: &Context) -> Vec<scheduler::Demand> {
-        let room = cx.engine.labels(&(&RoomId::of(app)).into());
+    fn demands_at_home(
+        &self,
+        app: &App,
+        config: &Config,
+        engine: &InstanceEngine,
+        volumes: &Volumes,
+    ) -> Vec<scheduler::Demand> {
+        let room = engine.labels(&(&RoomId::of(app)).into());
         // The room asks for all its instances at once, which may not fit although the next does.
-        let may_preempt = cx.config.preempt && self.unplaced().next().is_none();
+        let may_preempt = config.preempt && self.unplaced().next().is_none();
 
         let slots = self.due_slots(app).chain(self.unplaced().map(Instance::slot));
-        let homes = slots.filter_map(|(_, index)| cx.volumes.agent_for(app, index).ok()?);
+        let homes = slots.filter_map(|(_, index)| volumes.agent_for(app, index).ok()?);
         let demands = homes.take(PLACE_DEMANDS_MAX).filter_map(|home| {
             Statement::of_owner(&app.demand(), &room, &home.id)?.into_message(may_preempt)
         });
@@ -150,14 +167,16 @@ impl Workload {
         &self,
         need: &Need,
         rejections: &Rejections,
-        cx: &Context,
+        round: &Round,
+        last_restore: &LastRestore,
+        volumes: &Volumes,
     ) -> bool {
         let is_wanted = match self.kind() {
             WorkloadKind::Movable | WorkloadKind::Job => need.count > 0 || need.unplaced.is_some(),
             WorkloadKind::Resident => need.count > 0 && self.needs_new_volumes(),
             WorkloadKind::PerAgent => self.desired() == 0 || self.knows_full_agent(rejections),
         };
-        is_wanted && self.bans(cx).is_empty()
+        is_wanted && self.bans(round, last_restore, volumes).is_empty()
     }
 
     /// Returns whether an agent has no instance only because its offer was too small.
@@ -180,7 +199,9 @@ impl Workload {
         need: &Need,
         only_if_exact: bool,
         rejections: &Rejections,
-        cx: &Context,
+        round: &Round,
+        cluster: &Cluster,
+        images: ImageView,
     ) -> Vec<scheduler::Demand> {
         let app = &need.app;
         let Some(mut statement) = Statement::new(&app.demand()) else { return Vec::new() };
@@ -194,10 +215,10 @@ impl Workload {
         if self.kind() == WorkloadKind::PerAgent {
             statement.exclude_agents(self.instances.occupancy().agents());
         }
-        statement.exclude_agents(cx.engine.conditions().excluded_agents(&app.task_network()));
+        statement.exclude_agents(cluster.engine.conditions().excluded_agents(&app.task_network()));
         statement.exclude_agents(rejections.agents_without_grant());
-        statement.exclude_agents(cx.images.view().unsuited_agents(app));
-        statement.avoid_maintenance(cx.config.maintenance_lead);
+        statement.exclude_agents(images.unsuited_agents(app));
+        statement.avoid_maintenance(round.config.maintenance_lead);
         if !app.may_leave_region() {
             statement.stay_in_region();
         }
@@ -208,10 +229,10 @@ impl Workload {
         // A suspicion may be wrong, so a spare is not worth an eviction.
         let (_, launches) = self.next_launches();
         let only_spares = (1..=self.instances.count(Mark::NeedsSpare)).contains(&launches);
-        let may_start = may_preempt_anywhere(app) && cx.images.view().serves_all(app);
+        let may_start = may_preempt_anywhere(app) && images.serves_all(app);
         // The room for one rank starts no gang. Its reservation evicts tasks for all ranks at once.
         let is_whole = app.gang().is_none_or(|gang| gang.size == 1);
-        let preempt = cx.config.preempt && !only_spares && may_start && is_whole;
+        let preempt = round.config.preempt && !only_spares && may_start && is_whole;
 
         let mut demands = Vec::new();
         if self.kind() != WorkloadKind::PerAgent {
@@ -220,10 +241,10 @@ impl Workload {
 
         // An agent on which starts fail is still worth a try, but not an eviction. Neither is an
         // agent whose offer would be declined for a kept place, because the master remembers that.
-        let mut avoided = self.failed_starts.avoided(cx.now);
-        avoided.extend(cx.agents.with_foreign_places(self.id()));
+        let mut avoided = self.failed_starts.avoided(round.now);
+        avoided.extend(cluster.agents.with_foreign_places(self.id()));
         if self.kind() == WorkloadKind::Job {
-            avoided.extend(cx.agents.with_foreign_gang(self.id()));
+            avoided.extend(cluster.agents.with_foreign_gang(self.id()));
         }
         if preempt && !avoided.is_empty() {
             demands.extend(statement.clone().into_message(false));
@@ -237,16 +258,17 @@ impl Workload {
         &self,
         instance: &Instance,
         app: &App,
-        cx: &Context,
+        cluster: &Cluster,
+        volumes: &Volumes,
     ) -> Option<Statement> {
-        drop(check_relaunch(app, instance, cx).ok()?);
+        drop(check_relaunch(app, instance, cluster, volumes).ok()?);
         if !instance.is_resident() {
             let mut statement = Statement::new(&app.demand())?;
             statement.require_agent(&instance.agent.id);
             return Some(statement);
         }
         let demand = self.release_of_volumes(instance, app).map_or(app, |later| later).demand();
-        let owner = cx.engine.labels(&(&instance.id).into());
+        let owner = cluster.engine.labels(&(&instance.id).into());
         Statement::of_owner(&demand, &owner, &instance.agent.id)
     }
 }
@@ -270,10 +292,10 @@ fn demand_on(agent: &AgentId, demand: &Demand) -> Option<scheduler::Demand> {
 
 /// Returns whether an instance's volumes may be missing from its agent, which no eviction can
 /// change.
-fn may_lack_volumes(instance: &Instance, rejections: &Rejections, cx: &Context) -> bool {
+fn may_lack_volumes(instance: &Instance, rejections: &Rejections, volumes: &Volumes) -> bool {
     let was_not_offered = rejections.iter().any(|(agent, rejection)| {
         *agent == instance.agent.id && rejection.mismatches == [Mismatch::Reservation]
     });
     instance.is_resident()
-        && (was_not_offered || cx.volumes.creation_of(&instance.id) == VolumeCreation::Requested)
+        && (was_not_offered || volumes.creation_of(&instance.id) == VolumeCreation::Requested)
 }

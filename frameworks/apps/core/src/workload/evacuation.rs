@@ -3,21 +3,29 @@
 //! These instances count as old, and the scheduler declines the inverse offer once they have left.
 //! Apps with volumes, jobs and apps with one instance per agent do not move.
 
+use mezzo_apps_volumes::Volumes;
 use mezzo_instances::Stop;
 use mezzo_toolkit::Operator;
 
 use super::Workload;
 use super::delays::DelayChange;
 use super::target::{Mark, WorkloadKind};
-use crate::context::Context;
+use crate::cluster::{Cluster, InstanceEngine};
+use crate::round::Round;
 use crate::timers::ShutdownStep;
-use crate::{Goal, Instance, InstanceId};
+use crate::{Config, Goal, Instance, InstanceId};
 
 impl Workload {
     /// Starts to move an instance to another agent. Returns false if the instance has no task or
     /// cannot move.
-    pub fn evacuate(&mut self, id: &InstanceId, cx: &mut Context) -> bool {
-        self.agent_lost(id, cx);
+    pub fn evacuate(
+        &mut self,
+        id: &InstanceId,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &mut Volumes,
+    ) -> bool {
+        self.agent_lost(id, round, cluster, volumes);
         let has_task = self.instances.get(id).is_some_and(|instance| !instance.is_idle());
         let may_launch = self
             .instances
@@ -26,22 +34,37 @@ impl Workload {
             .is_some_and(|app| !self.has_given_up(app) && !app.has_mounts());
         let can_move = has_task && self.kind() == WorkloadKind::Movable && may_launch;
         if can_move {
-            self.instances.edit(id, cx, |instance| instance.evacuating = true);
-            self.instances.change_delays(DelayChange::ResetAll, cx);
+            self.instances.edit(id, round, cluster, volumes, |instance| instance.evacuating = true);
+            self.instances.change_delays(DelayChange::ResetAll, round.now);
         }
         can_move
     }
 
-    pub fn cancel_evacuation(&mut self, id: &InstanceId, cx: &mut Context) {
-        self.instances.edit(id, cx, |instance| instance.evacuating = false);
+    pub fn cancel_evacuation(
+        &mut self,
+        id: &InstanceId,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &Volumes,
+    ) {
+        self.instances.edit(id, round, cluster, volumes, |instance| instance.evacuating = false);
     }
 
     /// Moves or stops an instance whose machine is shutting down. Its stop counts as no failure.
-    pub fn shut_down(&mut self, id: &InstanceId, step: ShutdownStep, cx: &mut Context) {
+    pub fn shut_down(
+        &mut self,
+        id: &InstanceId,
+        step: ShutdownStep,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &mut Volumes,
+    ) {
         let must_stop = match step {
             // A job's task may still finish.
             ShutdownStep::Start if self.kind() == WorkloadKind::Job => false,
-            ShutdownStep::Start => !self.evacuate(id, cx) || self.app().is_singleton(),
+            ShutdownStep::Start => {
+                !self.evacuate(id, round, cluster, volumes) || self.app().is_singleton()
+            }
             ShutdownStep::StopUnplaced => {
                 let is_leaving =
                     |instance: &Instance| self.instances.has(instance.slot(), Mark::Leaving);
@@ -54,13 +77,21 @@ impl Workload {
 
         // A silent machine cannot confirm a stop, so the rules for suspect agents apply.
         let can_stop = |instance: &Instance| !instance.is_idle() && !instance.is_suspect();
-        if must_stop && self.instances.get(id).is_some_and(can_stop) && !self.is_frozen(cx) {
-            self.instances.stop(id, Goal::Running, Stop::Shutdown, cx);
+        if must_stop
+            && self.instances.get(id).is_some_and(can_stop)
+            && !self.is_frozen(&round.config, &cluster.engine)
+        {
+            self.instances.stop(id, Goal::Running, Stop::Shutdown, round, cluster, volumes);
         }
     }
 
     /// Returns the reason why a drain cannot move an instance.
-    pub fn pin(&self, instance: &Instance, cx: &Context) -> Option<String> {
+    pub fn pin(
+        &self,
+        instance: &Instance,
+        config: &Config,
+        engine: &InstanceEngine,
+    ) -> Option<String> {
         let reason = match self.kind() {
             _ if instance.is_idle() || instance.goal != Goal::Running => return None,
             WorkloadKind::Resident => "its persistent volumes are on this agent",
@@ -70,13 +101,11 @@ impl Workload {
                 "all tasks of the gang must stop and start again, also on other agents"
             }
             WorkloadKind::Job => "the job's task must start again from the beginning",
-            WorkloadKind::Movable if cx.engine.holds.contains(self.id()) => "the app is held",
-            WorkloadKind::Movable if cx.config.disk_shortage.is_some() => {
+            WorkloadKind::Movable if engine.holds.contains(self.id()) => "the app is held",
+            WorkloadKind::Movable if config.disk_shortage.is_some() => {
                 "the leading master's disk is full"
             }
-            WorkloadKind::Movable if cx.config.no_launches => {
-                "the scheduler runs with --no-launches"
-            }
+            WorkloadKind::Movable if config.no_launches => "the scheduler runs with --no-launches",
             WorkloadKind::Movable if self.gave_up() => {
                 "the app has given up after too many failures"
             }

@@ -14,20 +14,24 @@ use mezzo_apps_model::App;
 use mezzo_toolkit::Mismatch;
 
 use super::Workload;
-use crate::context::Context;
+use crate::cluster::Cluster;
 use crate::offer::Offer;
-use crate::volume_writers::Writer;
+use crate::volume_writers::{VolumeWriters, Writer};
 
 /// A missing agent may run a writer that the backup of the masters lacks.
 pub(super) const AWAITS_AGENTS: &str = "external volumes wait for the agents to return after the \
                                         restore, or for `mezzo mark-agent-gone`";
 
 /// Returns the reason why its external volumes keep `app` from starting on an offer.
-pub(super) fn check_external_volumes(app: &App, offer: &Offer, cx: &Context) -> Option<Mismatch> {
-    if cx.writers.conflict(app).is_some() {
+pub(super) fn check_external_volumes(
+    app: &App,
+    offer: &Offer,
+    cluster: &Cluster,
+) -> Option<Mismatch> {
+    if cluster.writers.conflict(app).is_some() {
         return Some(Mismatch::Policy("another task writes to an external volume"));
     }
-    if cx.last_restore.lacks_agents() && app.is_sole_writer() {
+    if cluster.last_restore.lacks_agents() && app.is_sole_writer() {
         return Some(Mismatch::Policy(AWAITS_AGENTS));
     }
     offer.check_agent_support(app)
@@ -39,14 +43,14 @@ impl Workload {
         self.awaited_writer.as_ref()
     }
 
-    pub(super) fn find_awaited_writer(&self, cx: &Context) -> Option<Writer> {
+    pub(super) fn find_awaited_writer(&self, writers: &VolumeWriters) -> Option<Writer> {
         let (app, count) = self.next_launches();
-        if count == 0 { None } else { cx.writers.conflict(app) }
+        if count == 0 { None } else { writers.conflict(app) }
     }
 
     /// Returns whether the app's own instances are all that keeps their replacement from starting.
-    pub(super) fn must_stop_first(&self, cx: &Context) -> bool {
+    pub(super) fn must_stop_first(&self, writers: &VolumeWriters) -> bool {
         let (app, _) = self.next_launches();
-        cx.writers.conflict(app).is_some_and(|writer| writer.instance.app == *self.id())
+        writers.conflict(app).is_some_and(|writer| writer.instance.app == *self.id())
     }
 }

@@ -21,6 +21,7 @@ use std::time::Duration;
 
 use mezzo_apps_model::api::Run;
 use mezzo_apps_model::{App, AppNames, Gang, GangLaunch, Job};
+use mezzo_apps_volumes::Volumes;
 use mezzo_instances::Stop;
 use mezzo_instances::deliberate_bug::{Bug, is_on};
 use mezzo_proto::v1::task_status::Reason;
@@ -32,8 +33,9 @@ use sha2::{Digest, Sha256};
 use super::instances::Instances;
 use super::runs::Runs;
 use super::target::is_active;
-use crate::context::Context;
+use crate::cluster::{Cluster, InstanceEngine};
 use crate::instance::Phase;
+use crate::round::Round;
 use crate::{Goal, Instance, InstanceId};
 
 /// Maximum length of the cause of an attempt's end. The job's record has a cause for each run.
@@ -42,7 +44,7 @@ const SHUTDOWN: &str = "its machine has shut down";
 
 #[derive(Serialize, Deserialize)]
 pub(super) struct GangAttempt {
-    run: u64,
+    pub run: u64,
     /// The settings at the launch.
     gang: Gang,
     has_failed: bool,
@@ -69,15 +71,15 @@ impl GangAttempt {
         run: &mut Run,
         app: &App,
         gang: Gang,
-        cx: &mut Context,
+        round: &mut Round,
     ) -> (GangAttempt, GangLaunch) {
         run.attempt = run.attempt.saturating_add(1);
         run.succeeded = 0;
         run.size = gang.size;
 
-        let names = AppNames::new(&app.id, &cx.config.framework_name);
+        let names = AppNames::new(&app.id, &round.config.framework_name);
         let hosts = names.iter().flat_map(|names| (0..gang.size).map(|rank| names.instance(rank)));
-        let token = Sha256::digest([cx.config.token_key, cx.ids.next_uuid().0].concat());
+        let token = Sha256::digest([round.config.token_key, round.ids.next_uuid().0].concat());
         let shared = GangLaunch {
             run_id: format!("{}-{}-{}", app.id.safe_name(), run.number, run.started_at.unix_ms()),
             attempt: run.attempt,
@@ -90,7 +92,7 @@ impl GangAttempt {
             gang,
             has_failed: false,
             was_evicted: false,
-            progressed_at_ns: Some(cx.now.mono_ns),
+            progressed_at_ns: Some(round.now.mono_ns),
         };
         (attempt, shared)
     }
@@ -117,7 +119,7 @@ impl GangAttempt {
         }
     }
 
-    /// Notes the last status of a rank.
+    /// Notes the last status of a rank. Returns true if the run has succeeded with it.
     ///
     /// This includes the ranks that are being stopped. The ranks fail when they lose a peer, and
     /// such a failure can arrive before the peer's eviction, or before the success of rank 0.
@@ -126,12 +128,11 @@ impl GangAttempt {
         rank: &Instance,
         status: &TaskStatus,
         runs: &mut Runs,
-        instances: &mut Instances,
-        cx: &mut Context,
-    ) {
+        engine: &InstanceEngine,
+    ) -> bool {
         // The agent reports TASK_KILLED after a kill, whatever the exit code is.
         if status.state() != TaskState::TaskFinished {
-            let is_shutting_down = cx.engine.conditions().get(&rank.agent.id).shutting_down;
+            let is_shutting_down = engine.conditions().get(&rank.agent.id).shutting_down;
             let eviction = eviction(status).or(is_shutting_down.then_some(SHUTDOWN));
             if let Some(cause) = eviction
                 && !self.was_evicted
@@ -141,31 +142,21 @@ impl GangAttempt {
             } else if rank.task.is_stop_requested && !self.has_failed && !self.was_evicted {
                 self.explain(rank, "a user has killed it", runs);
             }
-            return;
+            return false;
         }
 
-        let Some(run) = runs.active_mut(self.run) else { return };
+        let Some(run) = runs.active_mut(self.run) else { return false };
         run.succeeded += 1;
-        if run.succeeded == self.gang.size || (self.gang.until_first && rank.index == 0) {
-            runs.succeed(self.run, instances, cx);
-        }
+        run.succeeded == self.gang.size || (self.gang.until_first && rank.index == 0)
     }
 
-    /// Notes the failure of a rank, and stops the other ranks, so that their ends count as no
+    /// Notes the failure of a rank. The other ranks must then stop, so that their ends count as no
     /// further failures.
-    pub fn fail(
-        &mut self,
-        rank: &Instance,
-        cause: &str,
-        runs: &mut Runs,
-        instances: &mut Instances,
-        cx: &mut Context,
-    ) {
+    pub fn fail(&mut self, rank: &Instance, cause: &str, runs: &mut Runs) {
         if !self.has_failed && !self.was_evicted {
             self.explain(rank, cause, runs);
         }
         self.has_failed = true;
-        stop_ranks(instances, cx);
     }
 
     /// Tells the run why the attempt ends.
@@ -198,11 +189,14 @@ impl GangAttempt {
         job: &Job,
         runs: &mut Runs,
         instances: &mut Instances,
-        cx: &mut Context,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &mut Volumes,
     ) -> Sequel {
         let uses_retry = self.has_failed && !self.was_evicted && runs.active(self.run).is_some();
         if uses_retry {
-            runs.record(job, self.run, false, instances, cx);
+            runs.count(self.run, false);
+            runs.end_decided(job, instances, round, cluster, volumes);
         }
 
         match runs.active(self.run) {
@@ -219,11 +213,16 @@ pub(super) fn is_live(rank: &Instance) -> bool {
 }
 
 /// Stops all ranks for good. The gate refuses that during a hold.
-pub(super) fn stop_ranks(instances: &mut Instances, cx: &mut Context) {
+pub(super) fn stop_ranks(
+    instances: &mut Instances,
+    round: &mut Round,
+    cluster: &mut Cluster,
+    volumes: &mut Volumes,
+) {
     for id in instances.ids(|rank| rank.goal == Goal::Running && !is_on(Bug::SparesRanks)) {
-        instances.stop(&id, Goal::Decommissioned, Stop::Retire, cx);
+        instances.stop(&id, Goal::Decommissioned, Stop::Retire, round, cluster, volumes);
         if is_on(Bug::OverlapsAttempts) {
-            instances.forget(&id, cx);
+            instances.forget(&id, round, cluster);
         }
     }
 }

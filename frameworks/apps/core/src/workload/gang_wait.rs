@@ -14,10 +14,10 @@ use mezzo_types::{AgentId, Now};
 
 use super::declined_offers::DeclinedOffers;
 use super::delays::backoff_policy;
-use crate::context::Context;
 use crate::gangs::placement::GangPlan;
 use crate::gangs::run_queue::SHORT_DELAY;
 use crate::offer::Offer;
+use crate::round::Round;
 use crate::timers::{AppTimer, Timer};
 
 /// The pauses between tries that have started nothing. They keep a lasting conflict from becoming a
@@ -65,7 +65,7 @@ impl GangWait {
         size: u32,
         plan: &GangPlan,
         offers: &[Offer],
-        cx: &mut Context,
+        round: &mut Round,
     ) {
         self.conflict = None;
         for offer in offers {
@@ -76,15 +76,15 @@ impl GangWait {
         }
 
         if self.room() >= size {
-            self.pause_briefly(app, cx);
+            self.pause_briefly(app, round);
         }
     }
 
     /// Notes that an attempt cannot go on, but still has tasks.
-    pub fn note_teardown(&mut self, app: &PathId, cx: &mut Context) {
+    pub fn note_teardown(&mut self, app: &PathId, round: &mut Round) {
         if self.teardown_deadline_ns.is_none() {
-            self.teardown_deadline_ns = Some(cx.now.plus(SHORT_DELAY));
-            cx.set_timer(Timer::App(app.clone(), AppTimer::Gang), Some(SHORT_DELAY));
+            self.teardown_deadline_ns = Some(round.now.plus(SHORT_DELAY));
+            round.set_timer(Timer::App(app.clone(), AppTimer::Gang), Some(SHORT_DELAY));
         }
     }
 
@@ -107,25 +107,25 @@ impl GangWait {
     }
 
     /// Delays the next attempt as the app's definition demands.
-    pub fn pause_after_failure(&mut self, app: &App, cx: &mut Context) {
-        self.failures.fail(cx.now, &backoff_policy(app));
-        self.pause(&app.id, self.failures.remaining(cx.now), cx);
+    pub fn pause_after_failure(&mut self, app: &App, round: &mut Round) {
+        self.failures.fail(round.now, &backoff_policy(app));
+        self.pause(&app.id, self.failures.remaining(round.now), round);
     }
 
     /// Pauses for a random time. Two roles that revive their offers together would get half of the
     /// agents each, again and again.
-    pub fn pause_briefly(&mut self, app: &PathId, cx: &mut Context) {
-        self.pauses.fail(cx.now, &PAUSES);
-        let percent = (cx.ids.next_u64() % 100) as u32;
-        let base = self.pauses.remaining(cx.now);
-        self.pause(app, base + base * percent / 100, cx);
+    pub fn pause_briefly(&mut self, app: &PathId, round: &mut Round) {
+        self.pauses.fail(round.now, &PAUSES);
+        let percent = (round.ids.next_u64() % 100) as u32;
+        let base = self.pauses.remaining(round.now);
+        self.pause(app, base + base * percent / 100, round);
     }
 
-    fn pause(&mut self, app: &PathId, time: Duration, cx: &mut Context) {
+    fn pause(&mut self, app: &PathId, time: Duration, round: &mut Round) {
         self.room.clear();
         self.declined.clear();
         self.is_paused = true;
-        cx.set_timer(Timer::App(app.clone(), AppTimer::Gang), Some(time));
+        round.set_timer(Timer::App(app.clone(), AppTimer::Gang), Some(time));
     }
 
     pub fn resume(&mut self) {

@@ -10,12 +10,14 @@
 
 use std::collections::BTreeMap;
 
+use mezzo_apps_volumes::Volumes;
 use mezzo_toolkit::{Mismatch, Rejections};
 
 use super::Workload;
 use super::target::{Mark, is_active};
-use crate::context::Context;
+use crate::cluster::Cluster;
 use crate::offer::Offer;
+use crate::round::Round;
 use crate::{Instance, InstanceId, OfferStatistics};
 
 impl Workload {
@@ -32,7 +34,9 @@ impl Workload {
         &mut self,
         offers: &mut [Offer],
         statistics: &mut OfferStatistics,
-        cx: &mut Context,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &Volumes,
     ) {
         let mut by_agent: BTreeMap<_, Vec<InstanceId>> = BTreeMap::new();
         for instance in self.misfits() {
@@ -44,10 +48,10 @@ impl Workload {
 
         for offer in offers {
             for id in by_agent.remove(&offer.agent().id).unwrap_or_default() {
-                match self.adjust_reservation(&id, offer, cx) {
+                match self.adjust_reservation(&id, offer, round, cluster, volumes) {
                     Ok(()) => statistics.rejections.forget(&offer.agent().id),
                     Err(mismatches) => statistics.record_unused(
-                        cx.time(),
+                        round.time(),
                         offer.message(),
                         offer.agent(),
                         mismatches,
@@ -61,7 +65,9 @@ impl Workload {
         &mut self,
         id: &InstanceId,
         offer: &mut Offer,
-        cx: &mut Context,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &Volumes,
     ) -> Result<(), Vec<Mismatch>> {
         let Some(instance) = self.instances.get(id) else { return Ok(()) };
         if offer.is_full() {
@@ -69,9 +75,9 @@ impl Workload {
         }
 
         let (has_surplus, has_room) = match self.instances.target().missing_room(instance) {
-            Some(extra) => (true, offer.reserve_more(&extra, id, cx)?),
-            None if offer.has_surplus(id, cx) => {
-                offer.unreserve_surplus(id, cx);
+            Some(extra) => (true, offer.reserve_more(&extra, id, cluster)?),
+            None if offer.has_surplus(id, cluster) => {
+                offer.unreserve_surplus(id, cluster);
                 (true, false)
             }
             None => (false, false),
@@ -81,7 +87,7 @@ impl Workload {
             self.quota.shortage = None;
         }
         let has_room_for = has_room.then(|| self.app().config_version());
-        self.instances.edit(id, cx, |instance| {
+        self.instances.edit(id, round, cluster, volumes, |instance| {
             instance.has_surplus = has_surplus;
             instance.has_room_for = has_room_for;
         });

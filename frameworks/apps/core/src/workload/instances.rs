@@ -5,19 +5,20 @@ use std::ops::Deref;
 use std::time::Duration;
 
 use mezzo_apps_model::UnreachableStrategy;
-use mezzo_apps_volumes::{FormerInstance, VolumeCreation};
+use mezzo_apps_volumes::{FormerInstance, VolumeCreation, Volumes};
 use mezzo_instances::Stop;
 use mezzo_instances::deliberate_bug::{Bug, is_on};
 use mezzo_proto::v1::task_status::Reason;
 use mezzo_proto::v1::{TaskState, TaskStatus};
-use mezzo_types::is_terminal;
+use mezzo_types::{Now, is_terminal};
 
 use super::delays::DelayChange;
 use super::slots::{SlotKey, Slots};
 use super::spares::remaining_delay;
 use super::target::{Mark, Target, WorkloadKind, is_active};
-use crate::context::Context;
+use crate::cluster::{Cluster, InstanceEngine};
 use crate::instance::{Phase, creation_after, message_of};
+use crate::round::Round;
 use crate::timers::Timer;
 use crate::{Event, Goal, Instance, InstanceId, calls, volume_deletions};
 
@@ -58,8 +59,8 @@ impl Instances {
         self.is_update = is_update;
     }
 
-    pub fn change_delays(&mut self, change: DelayChange, cx: &Context) {
-        self.slots.change_delays(change, cx.now);
+    pub fn change_delays(&mut self, change: DelayChange, now: Now) {
+        self.slots.change_delays(change, now);
     }
 
     /// Returns the time from ready to available.
@@ -80,38 +81,46 @@ impl Instances {
             .collect()
     }
 
-    pub fn restore(&mut self, instance: Instance, cx: &mut Context) {
-        cx.volumes.attach(instance.own_disks(), instance.goal <= Goal::Stopped);
-        cx.agents.add(&instance);
+    pub fn restore(&mut self, instance: Instance, cluster: &mut Cluster, volumes: &mut Volumes) {
+        volumes.attach(instance.own_disks(), instance.goal <= Goal::Stopped);
+        cluster.agents.add(&instance);
         if !instance.is_idle() {
-            cx.writers.add(&instance);
-            cx.peerings.add(&instance);
+            cluster.writers.add(&instance);
+            cluster.peerings.add(&instance);
         }
         if instance.is_unreachable() {
-            cx.missing_agents.agent_lost(&instance.agent.id);
+            cluster.missing_agents.agent_lost(&instance.agent.id);
         }
         self.slots.insert(instance);
     }
 
     /// Adds an instance, or replaces the instance with the same id.
-    pub fn launch(&mut self, instance: Instance, cx: &mut Context) {
-        self.forget(&instance.id, cx);
-        self.set_timer(&instance, cx);
-        cx.emit(Event::InstanceChanged(instance.clone()));
+    pub fn launch(
+        &mut self,
+        instance: Instance,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &mut Volumes,
+    ) {
+        self.forget(&instance.id, round, cluster);
+        self.set_timer(&instance, round, cluster, volumes);
+        round.emit(Event::InstanceChanged(instance.clone()));
         if instance.has_peer_name() {
-            cx.changed_endpoints.insert(instance.id.app.clone());
+            round.changed_endpoints.insert(instance.id.app.clone());
         }
 
         let key = instance.slot();
-        self.restore(instance, cx);
-        self.review_slot(key, cx);
+        self.restore(instance, cluster, volumes);
+        self.review_slot(key, round, cluster, volumes);
     }
 
     /// Changes an instance, and returns the result.
     pub fn edit(
         &mut self,
         id: &InstanceId,
-        cx: &mut Context,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &Volumes,
         change: impl FnOnce(&mut Instance),
     ) -> Option<&Instance> {
         let old = self.get(id)?;
@@ -122,9 +131,9 @@ impl Instances {
             new.place = None;
         }
         if old.kept_place() != new.kept_place() {
-            cx.agents.remove(old);
-            cx.agents.add(&new);
-            cx.changed_instances.insert(id.clone());
+            cluster.agents.remove(old);
+            cluster.agents.add(&new);
+            round.changed_instances.insert(id.clone());
         }
 
         // TASK_STARTING is not worth a write, which would delay its acknowledgement and thus
@@ -136,7 +145,7 @@ impl Instances {
             (*goal, app.version, *has_surplus, *is_spare, *precedence, instance.is_out_of_touch())
         };
         if settings(old) != settings(&new) || (old.task != new.task && !is_staging) {
-            cx.changed_instances.insert(id.clone());
+            round.changed_instances.insert(id.clone());
         }
 
         let endpoint = |instance: &Instance| {
@@ -157,46 +166,52 @@ impl Instances {
             )
         };
         if is_terminal(new.task.state) && !old.is_idle() {
-            cx.ended_endpoints.insert(id.app.clone());
+            round.ended_endpoints.insert(id.app.clone());
         } else if endpoint(old) != endpoint(&new) {
-            cx.changed_endpoints.insert(id.app.clone());
+            round.changed_endpoints.insert(id.app.clone());
         }
 
         let timed =
             |instance: &Instance| (instance.phase(), instance.confirmed, instance.is_suspect());
         let overrides_hold = old.task.is_stop_requested != new.task.is_stop_requested
-            && cx.engine.holds.contains(&id.app);
+            && cluster.engine.holds.contains(&id.app);
         if timed(old) != timed(&new) || overrides_hold {
-            self.set_timer(&new, cx);
+            self.set_timer(&new, round, cluster, volumes);
         }
         if old.suspicion.is_some() != new.suspicion.is_some() {
-            let delay = new.suspicion.map(|suspicion| remaining_delay(suspicion, cx.now));
-            cx.set_timer(Timer::SpareDelay(id.clone()), delay);
+            let delay = new.suspicion.map(|suspicion| remaining_delay(suspicion, round.now));
+            round.set_timer(Timer::SpareDelay(id.clone()), delay);
         }
 
         if new.is_unreachable() && !old.is_unreachable() {
-            cx.missing_agents.agent_lost(&new.agent.id);
+            cluster.missing_agents.agent_lost(&new.agent.id);
         }
         if new.is_idle() && !old.is_idle() {
-            cx.writers.remove(old, &mut cx.wakeups);
-            cx.peerings.remove(old);
+            cluster.writers.remove(old, &mut round.wakeups);
+            cluster.peerings.remove(old);
         }
         if old.condition() != new.condition() {
-            cx.emit(Event::InstanceChanged(new.clone()));
+            round.emit(Event::InstanceChanged(new.clone()));
         }
 
         let key = new.slot();
         self.slots.insert(new);
-        self.review_slot(key, cx);
+        self.review_slot(key, round, cluster, volumes);
         self.get(id)
     }
 
     /// Updates the instances that depend on the other instances of their slot.
-    fn review_slot(&mut self, key: SlotKey, cx: &mut Context) {
+    fn review_slot(
+        &mut self,
+        key: SlotKey,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &Volumes,
+    ) {
         for retained in self.slot(key).iter().filter(|instance| instance.is_retained()) {
-            self.set_timer(retained, cx);
+            self.set_timer(retained, round, cluster, volumes);
         }
-        self.review_spares(key, cx);
+        self.review_spares(key, round, cluster, volumes);
     }
 
     /// Applies a status of the instance's live task. Returns the instance if the task has ended.
@@ -204,13 +219,15 @@ impl Instances {
         &mut self,
         id: &InstanceId,
         status: &TaskStatus,
-        cx: &mut Context,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &mut Volumes,
     ) -> Option<Instance> {
         let old = self.get(id)?.task.clone();
-        let time = cx.time();
-        let condition = cx.engine.conditions().get(&self.get(id)?.agent.id);
-        cx.volumes.note_progress(id, creation_after(status.state()));
-        let instance = self.edit(id, cx, |instance| {
+        let time = round.time();
+        let condition = cluster.engine.conditions().get(&self.get(id)?.agent.id);
+        volumes.note_progress(id, creation_after(status.state()));
+        let instance = self.edit(id, round, cluster, volumes, |instance| {
             instance.apply(status, time);
             instance.confirmed = true;
             instance.set_condition(&condition);
@@ -218,20 +235,20 @@ impl Instances {
 
         let health = &instance.task.health;
         if instance.task.state != old.state {
-            cx.emit(Event::StatusUpdate {
+            round.emit(Event::StatusUpdate {
                 instance: instance.clone(),
                 message: message_of(status),
             });
         }
         if health.consecutive_failures > old.health.consecutive_failures {
-            cx.emit(Event::HealthCheckFailed(instance.clone()));
+            round.emit(Event::HealthCheckFailed(instance.clone()));
         }
         if health.healthy != old.health.healthy {
-            cx.emit(Event::HealthChanged(instance.clone()));
+            round.emit(Event::HealthChanged(instance.clone()));
         }
 
         if instance.task.stopping && instance.may_be_given_up() {
-            return self.expunge(id, cx);
+            return self.expunge(id, round, cluster, volumes);
         }
 
         // The agent ends the rest of a pod by itself, unless only the master has given up on the
@@ -242,7 +259,7 @@ impl Instances {
                 .live_containers()
                 .filter(|live| live.task.state == TaskState::TaskRunning);
             for container in running {
-                cx.engine.kill(&id.app, instance.container_id(container), Stop::Failed);
+                cluster.engine.kill(&id.app, instance.container_id(container), Stop::Failed);
             }
         }
 
@@ -256,57 +273,90 @@ impl Instances {
             && !ended.task.stopping
             && !is_agent_leaving;
         if has_finished && self.target().app.may_complete() {
-            return self.complete(id, cx);
+            return self.complete(id, round, cluster, volumes);
         }
 
-        self.dispose(&ended, is_agent_leaving || is_agent_lost(status.state()), cx);
+        self.dispose(
+            &ended,
+            is_agent_leaving || is_agent_lost(status.state()),
+            round,
+            cluster,
+            volumes,
+        );
         Some(ended)
     }
 
     /// Keeps an instance whose task has exited with 0, so that its slot gets no further task. An
     /// outdated instance leaves the slot to any other instance.
-    fn complete(&mut self, id: &InstanceId, cx: &mut Context) -> Option<Instance> {
-        let completed = self.edit(id, cx, |instance| {
+    fn complete(
+        &mut self,
+        id: &InstanceId,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &mut Volumes,
+    ) -> Option<Instance> {
+        let completed = self.edit(id, round, cluster, volumes, |instance| {
             instance.task.has_completed = true;
             instance.place = None;
         });
         let completed = completed?.clone();
-        self.dispose(&completed, false, cx);
+        self.dispose(&completed, false, round, cluster, volumes);
 
         let mut others = self.slot(completed.slot()).iter().filter(|other| other.id != *id);
         if self.target().is_current(&completed) {
-            self.forget_other_completions(&completed, cx);
+            self.forget_other_completions(&completed, round, cluster);
         } else if others.any(|other| is_active(other) || other.has_completed()) {
-            self.forget(id, cx);
+            self.forget(id, round, cluster);
         }
         Some(completed)
     }
 
     /// Lets a ready instance count as healthy, and take over its slot.
-    pub fn make_available(&mut self, id: &InstanceId, cx: &mut Context) {
-        if let Some(instance) = self.edit(id, cx, |own| own.task.available = true).cloned() {
-            self.forget_other_completions(&instance, cx);
+    pub fn make_available(
+        &mut self,
+        id: &InstanceId,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &Volumes,
+    ) {
+        if let Some(instance) =
+            self.edit(id, round, cluster, volumes, |own| own.task.available = true).cloned()
+        {
+            self.forget_other_completions(&instance, round, cluster);
         }
     }
 
     /// Removes the completions whose slot `successor` has taken over. Until then, a rollback finds
     /// them, and repeats nothing.
-    fn forget_other_completions(&mut self, successor: &Instance, cx: &mut Context) {
+    fn forget_other_completions(
+        &mut self,
+        successor: &Instance,
+        round: &mut Round,
+        cluster: &mut Cluster,
+    ) {
         let slot = self.slot(successor.slot()).iter();
         let others = slot.filter(|other| other.has_completed() && other.id != successor.id);
         for id in Vec::from_iter(others.map(|other| other.id.clone())) {
-            self.forget(&id, cx);
+            self.forget(&id, round, cluster);
         }
     }
 
     /// Takes an instance out of routing, and kills its task after the drain time. A goal is never
     /// made weaker. Changes nothing if the engine's gate refuses.
-    pub fn stop(&mut self, id: &InstanceId, goal: Goal, reason: Stop, cx: &mut Context) {
-        if cx.engine.check_stop(&id.app, reason).is_err() {
+    pub fn stop(
+        &mut self,
+        id: &InstanceId,
+        goal: Goal,
+        reason: Stop,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &mut Volumes,
+    ) {
+        if cluster.engine.check_stop(&id.app, reason).is_err() {
             return;
         }
 
-        let stopped = self.edit(id, cx, |instance| {
+        let stopped = self.edit(id, round, cluster, volumes, |instance| {
             let has_nothing_to_keep =
                 !matches!(goal.max(instance.goal), Goal::Running | Goal::Replaced)
                     && !instance.is_resident();
@@ -316,127 +366,161 @@ impl Instances {
             instance.task.is_stop_requested |= reason == Stop::Requested;
         });
         if goal >= Goal::Kept {
-            cx.volumes.leave(id);
+            volumes.leave(id);
         }
         match stopped.cloned() {
-            Some(instance) if instance.is_idle() => self.dispose(&instance, false, cx),
-            Some(instance) if instance.may_be_given_up() => _ = self.expunge(id, cx),
+            Some(instance) if instance.is_idle() => {
+                self.dispose(&instance, false, round, cluster, volumes)
+            }
+            Some(instance) if instance.may_be_given_up() => {
+                _ = self.expunge(id, round, cluster, volumes)
+            }
             _ => {}
         }
     }
 
     /// Stops an instance for good on a user's request, and deletes its volumes.
-    pub fn wipe(&mut self, id: &InstanceId, cx: &mut Context) {
+    pub fn wipe(
+        &mut self,
+        id: &InstanceId,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &mut Volumes,
+    ) {
         let has_task = self.get(id).is_some_and(Instance::has_confirmed_task);
-        if let Ok(grant) = cx.grants().for_wipe(id, has_task) {
-            cx.volumes.delete(grant);
+        if let Ok(grant) = cluster.grants(volumes).for_wipe(id, has_task) {
+            volumes.delete(grant);
         }
-        self.stop(id, Goal::Decommissioned, Stop::Requested, cx);
+        self.stop(id, Goal::Decommissioned, Stop::Requested, round, cluster, volumes);
     }
 
     /// Stops waiting for an unreachable task. If the task returns, it is killed like any unknown
     /// task.
-    pub fn expunge(&mut self, id: &InstanceId, cx: &mut Context) -> Option<Instance> {
-        let expunged = self.edit(id, cx, |instance| {
+    pub fn expunge(
+        &mut self,
+        id: &InstanceId,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &mut Volumes,
+    ) -> Option<Instance> {
+        let expunged = self.edit(id, round, cluster, volumes, |instance| {
             instance.task.state = TaskState::TaskUnknown;
             instance.task.inactive = false;
             instance.confirmed = true;
         });
         let expunged = expunged?.clone();
-        self.dispose(&expunged, true, cx);
+        self.dispose(&expunged, true, round, cluster, volumes);
         Some(expunged)
     }
 
     /// Keeps an instance without a task for its next launch, or removes it.
-    pub fn dispose(&mut self, instance: &Instance, is_agent_lost: bool, cx: &mut Context) {
-        if let Some(inverse_offer) = cx.agents.task_ended(instance) {
-            cx.call(calls::decline_inverse_offer(&inverse_offer));
+    pub fn dispose(
+        &mut self,
+        instance: &Instance,
+        is_agent_lost: bool,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &mut Volumes,
+    ) {
+        if let Some(inverse_offer) = cluster.agents.task_ended(instance) {
+            round.call(calls::decline_inverse_offer(&inverse_offer));
         }
-        if is_agent_lost && !cx.engine.holds.contains(&instance.id.app) {
-            cx.last_restore.abandon(&instance.id, instance.task.incarnation, &mut cx.store);
+        if is_agent_lost && !cluster.engine.holds.contains(&instance.id.app) {
+            cluster.last_restore.abandon(&instance.id, instance.task.incarnation, &mut round.store);
         }
 
         let mut slot = self.slot(instance.slot()).iter();
         let is_replaced = !instance.has_completed()
             && slot.any(|other| other.id != instance.id && other.goal == Goal::Running);
         if instance.is_resident() {
-            self.dispose_resident(instance, cx);
+            self.dispose_resident(instance, round, cluster, volumes);
         } else if instance.goal >= Goal::Decommissioned
             || is_replaced
             || (is_agent_lost && self.target().kind == WorkloadKind::PerAgent)
         {
-            self.forget(&instance.id, cx);
+            self.forget(&instance.id, round, cluster);
         }
     }
 
-    fn dispose_resident(&mut self, instance: &Instance, cx: &mut Context) {
+    fn dispose_resident(
+        &mut self,
+        instance: &Instance,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &mut Volumes,
+    ) {
         let Instance { id, goal, task, precedence, .. } = instance;
         // These states prove that the task never ran, so its volumes are empty or missing.
-        let is_unused = cx.volumes.creation_of(id) == VolumeCreation::Requested
+        let is_unused = volumes.creation_of(id) == VolumeCreation::Requested
             && matches!(task.state, TaskState::TaskDropped | TaskState::TaskError);
         if is_unused {
-            cx.volumes.discard_resources(id);
+            volumes.discard_resources(id);
         } else if *goal <= Goal::Stopped && !is_on(Bug::DeletesIdleVolumes) {
             return;
         }
 
         let former = FormerInstance { precedence: *precedence, incarnation: task.incarnation };
-        if let Some(destruction) = cx.volumes.detach(id, former) {
+        if let Some(destruction) = volumes.detach(id, former) {
             // The request also covers the tasks that the records lack.
-            cx.last_restore.abandon(id, u64::MAX, &mut cx.store);
-            volume_deletions::request(&destruction, cx);
+            cluster.last_restore.abandon(id, u64::MAX, &mut round.store);
+            volume_deletions::request(&destruction, &mut round.store, &mut cluster.engine);
         }
-        self.forget(id, cx);
+        self.forget(id, round, cluster);
     }
 
     /// Removes an instance, and leaves its volumes alone.
-    pub fn forget(&mut self, id: &InstanceId, cx: &mut Context) {
-        cx.changed_instances.insert(id.clone());
+    pub fn forget(&mut self, id: &InstanceId, round: &mut Round, cluster: &mut Cluster) {
+        round.changed_instances.insert(id.clone());
         if let Some(instance) = self.slots.remove(id) {
-            cx.agents.remove(&instance);
-            cx.writers.remove(&instance, &mut cx.wakeups);
-            cx.peerings.remove(&instance);
-            cx.set_timer(Timer::Instance(id.clone()), None);
-            cx.set_timer(Timer::SpareDelay(id.clone()), None);
-            cx.set_timer(Timer::Probation(id.clone()), None);
+            cluster.agents.remove(&instance);
+            cluster.writers.remove(&instance, &mut round.wakeups);
+            cluster.peerings.remove(&instance);
+            round.set_timer(Timer::Instance(id.clone()), None);
+            round.set_timer(Timer::SpareDelay(id.clone()), None);
+            round.set_timer(Timer::Probation(id.clone()), None);
         }
     }
 
     /// Distrusts the state of all tasks after a change of the subscription, and asks the master
     /// about them.
-    pub fn reconcile(&mut self, cx: &mut Context) {
+    pub fn reconcile(&mut self, round: &mut Round, cluster: &mut Cluster, volumes: &Volumes) {
         let is_per_agent = self.target().kind == WorkloadKind::PerAgent;
         for id in self.ids(|_| true) {
-            let is_subscribed = cx.is_subscribed();
-            let instance = self
-                .edit(&id, cx, |instance| instance.confirmed = is_subscribed && instance.is_idle());
+            let is_subscribed = cluster.engine.is_subscribed();
+            let instance = self.edit(&id, round, cluster, volumes, |instance| {
+                instance.confirmed = is_subscribed && instance.is_idle()
+            });
             // The answer for an ended task shows whether its agent still exists.
             if let Some(instance) =
                 instance.filter(|instance| is_subscribed && (!instance.is_idle() || is_per_agent))
             {
-                ask_master(instance, cx);
+                ask_master(instance, round.now, &mut cluster.engine);
             }
         }
     }
 
     /// Starts the timer of the instance's phase.
-    pub fn set_timer(&self, instance: &Instance, cx: &mut Context) {
+    pub fn set_timer(
+        &self,
+        instance: &Instance,
+        round: &mut Round,
+        cluster: &Cluster,
+        volumes: &Volumes,
+    ) {
         let task = &instance.task;
         let unreachable =
-            task.unreachable_since.map_or(Duration::ZERO, |since| cx.time().since(since));
+            task.unreachable_since.map_or(Duration::ZERO, |since| round.time().since(since));
         let after = |seconds| Some(Duration::from_secs(seconds).saturating_sub(unreachable));
 
         let delay = match (instance.phase(), instance.app.unreachable_strategy) {
             _ if !instance.confirmed => None,
-            (Phase::Idle, _)
-                if cx.volumes.creation_of(&instance.id) == VolumeCreation::Requested =>
-            {
+            (Phase::Idle, _) if volumes.creation_of(&instance.id) == VolumeCreation::Requested => {
                 Some(RESERVATION_TIMEOUT)
             }
             (Phase::Idle, _) if instance.kept_place().is_some() => Some(PLACE_TIMEOUT),
             (Phase::Unreachable, _) if !instance.may_be_given_up() => None,
             (Phase::Unreachable, strategy) if strategy == UnreachableStrategy::default() => {
-                Some(cx.missing_agents.remaining_wait(cx.now))
+                Some(cluster.missing_agents.remaining_wait(round.now))
             }
             (Phase::Unreachable, UnreachableStrategy::Enabled { inactive_after_seconds, .. }) => {
                 after(inactive_after_seconds)
@@ -458,14 +542,14 @@ impl Instances {
             (Phase::Ready, _) => Some(self.min_healthy_time()),
             _ => None,
         };
-        cx.set_timer(Timer::Instance(instance.id.clone()), delay);
+        round.set_timer(Timer::Instance(instance.id.clone()), delay);
     }
 }
 
 /// Starts the reconciliation of an instance's tasks.
-pub(super) fn ask_master(instance: &Instance, cx: &mut Context) {
+pub(super) fn ask_master(instance: &Instance, now: Now, engine: &mut InstanceEngine) {
     for task in instance.task_ids() {
-        cx.engine.reconcile(cx.now, task, instance.agent.id.clone());
+        engine.reconcile(now, task, instance.agent.id.clone());
     }
 }
 

@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 use std::sync::Arc;
 
 use mezzo_apps_model::{App, AppNames, GangLaunch, Launch};
-use mezzo_apps_volumes::{Grant, Launching, PROJECT_VOLUMES_MAX, VolumeCreation, VolumeRefusal};
+use mezzo_apps_volumes::{
+    Grant, Launching, PROJECT_VOLUMES_MAX, VolumeCreation, VolumeRefusal, Volumes,
+};
 use mezzo_toolkit::{AgentProfile, Allocation, Demand, Mismatch, Placement};
 use mezzo_types::{AgentId, NetworkMode};
 
@@ -17,12 +19,16 @@ use super::scale_order::prepare_new_volume;
 use super::slots::SlotKey;
 use super::target::{Mark, RolloutStage, WorkloadKind, active};
 use super::tasks::note_task;
-use crate::context::Context;
+use crate::agents::Agents;
+use crate::built_images::ImageView;
+use crate::cluster::Cluster;
 use crate::gangs::placement::{self, GangPlan, Rating};
+use crate::last_restore::LastRestore;
 use crate::offer::Offer;
 use crate::queue::Need;
+use crate::round::Round;
 use crate::seeds::Seeds;
-use crate::{Goal, Instance, InstanceId, OfferStatistics, Task, tenant};
+use crate::{Config, Goal, Instance, InstanceId, OfferStatistics, Task, tenant};
 
 /// Number of failures after which a task starts without the images of other apps, because these may
 /// be the cause. Each app still brings its files when it starts.
@@ -32,6 +38,7 @@ const SEEDED_FAILURES_MAX: u32 = 2;
 pub(super) struct Template<'a> {
     pub app: &'a Arc<App>,
     pub demand: Demand,
+    pub images: ImageView<'a>,
     network: NetworkMode,
     patterns: Placement,
     enforce_role: bool,
@@ -42,12 +49,13 @@ pub(super) struct Template<'a> {
     seeds: Seeds,
 }
 
-impl Template<'_> {
-    pub fn new(app: &Arc<App>, enforce_role: bool) -> Template<'_> {
+impl<'a> Template<'a> {
+    pub fn new(app: &'a Arc<App>, enforce_role: bool, images: ImageView<'a>) -> Template<'a> {
         let patterns = Placement::new(app.pattern_constraints());
         Template {
             app,
             demand: app.demand(),
+            images,
             network: app.task_network(),
             patterns,
             enforce_role,
@@ -56,6 +64,22 @@ impl Template<'_> {
             seeds: Seeds::default(),
         }
     }
+}
+
+/// A [`Need`] whose turn has come, with the facts about other apps that its launches use.
+pub(crate) struct LaunchOrder<'a> {
+    pub need: &'a Need,
+    pub enforce_role: bool,
+    pub seeds: Seeds,
+    pub images: ImageView<'a>,
+}
+
+/// A task that has its slot, its resources and the right to its volumes.
+struct Admission<'a> {
+    id: InstanceId,
+    key: SlotKey,
+    allocation: Allocation,
+    grant: &'a Grant<Launching>,
 }
 
 impl Workload {
@@ -185,28 +209,29 @@ impl Workload {
     /// fewest instances of all apps wins, and then the largest offer.
     pub fn launch(
         &mut self,
-        need: &Need,
-        enforce_role: bool,
-        seeds: Seeds,
+        order: LaunchOrder,
         offers: &mut [Offer],
         statistics: &mut OfferStatistics,
-        cx: &mut Context,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &mut Volumes,
     ) {
+        let LaunchOrder { need, enforce_role, seeds, images } = order;
         let app = &need.app;
         let is_per_agent = self.kind() == WorkloadKind::PerAgent;
-        let mut template = Template::new(app, enforce_role);
+        let mut template = Template::new(app, enforce_role, images);
         if self.record.failures.count() < SEEDED_FAILURES_MAX {
             template.seeds = seeds;
         }
         if self.seeks_move() {
-            self.start_move(&mut template, offers, cx);
+            self.start_move(&mut template, offers, round, cluster, volumes);
             return;
         }
         if app.gang().is_some() {
-            if need.count > 0 && cx.has_room_for_launch(&app.role) {
-                self.launch_gang(template, offers, statistics, cx);
+            if need.count > 0 && round.has_room_for_launch(&app.role) {
+                self.launch_gang(template, offers, statistics, round, cluster, volumes);
             }
-            self.give_up_lost(cx);
+            self.give_up_lost(round, cluster, volumes);
             return;
         }
 
@@ -226,15 +251,15 @@ impl Workload {
             .replacement()
             .is_some_and(|wanted| wanted.version == app.version);
 
-        let rank = |workload: &Workload, offer: &Offer, cx: &Context| {
+        let rank = |workload: &Workload, offer: &Offer, round: &Round, cluster: &Cluster| {
             let agent = offer.agent();
-            let penalty = workload.failed_starts.penalty(&agent.id, cx.now);
+            let penalty = workload.failed_starts.penalty(&agent.id, round.now);
             let crowding = workload.instances.placement(app).crowding(agent);
-            let is_unplanned = workload.slot_placed_on(&agent.id, cx).is_none();
-            let load = (offer.launches(), cx.agents.count(&agent.id), Reverse(offer.room()));
-            (penalty, is_unplanned, cx.is_short_of_memory(&agent.id), crowding, load)
+            let is_unplanned = workload.slot_placed_on(&agent.id, &cluster.agents).is_none();
+            let load = (offer.launches(), cluster.agents.count(&agent.id), Reverse(offer.room()));
+            (penalty, is_unplanned, cluster.is_short_of_memory(&agent.id), crowding, load)
         };
-        let ranks = offers.iter().map(|offer| rank(self, offer, cx));
+        let ranks = offers.iter().map(|offer| rank(self, offer, round, cluster));
         let mut candidates = BinaryHeap::from_iter(ranks.zip(0_usize..).map(Reverse));
 
         let mut launched = 0;
@@ -248,56 +273,58 @@ impl Workload {
             let is_covered = is_per_agent
                 && (self.instances.occupancy().instances_on(&agent.id) > 0 || !takes_new_agents)
                 && !template.idle_by_agent.contains_key(&agent.id);
-            let is_away = app.has_mounts() && self.slot_at_home(app, &agent.id, cx).is_none();
+            let is_away = app.has_mounts() && self.slot_at_home(app, &agent.id, volumes).is_none();
             if is_covered
                 || is_away
                 || self.is_vacating(&agent.id)
                 || offer.is_full()
-                || !cx.has_room_for_launch(&app.role)
+                || !round.has_room_for_launch(&app.role)
             {
                 continue;
             }
 
             // Ranks only grow, so it is enough to correct a rank when it reaches the front.
-            if rank(self, offer, cx) <= queued {
-                if let Err(mismatches) = self.launch_one(&mut template, offer, cx) {
+            if rank(self, offer, round, cluster) <= queued {
+                if let Err(mismatches) =
+                    self.launch_one(&mut template, offer, round, cluster, volumes)
+                {
                     is_constrained |= matches!(mismatches[..], [Mismatch::Constraint { .. }, ..]);
-                    statistics.record_unused(cx.time(), offer.message(), &agent, mismatches);
+                    statistics.record_unused(round.time(), offer.message(), &agent, mismatches);
                     continue;
                 }
-                statistics.record_used(cx.time(), &agent.id);
+                statistics.record_used(round.time(), &agent.id);
                 launched += 1;
             }
-            candidates.push(Reverse((rank(self, offer, cx), index)));
+            candidates.push(Reverse((rank(self, offer, round, cluster), index)));
         }
 
         // With GROUP_BY, a launch in one group can make room in a group whose offer was declined.
         if (1..need.count).contains(&launched) && is_constrained {
-            cx.wakeups.add_role(&app.role);
+            round.wakeups.add_role(&app.role);
         }
         if launched > 0 {
             self.quota.shortage = None;
         }
         if launched > 0 && self.kind() == WorkloadKind::Job {
-            self.save(cx);
+            self.save(&mut round.store);
         }
 
         for offer in &mut *offers {
-            for id in cx.agents.places(&offer.agent().id) {
+            for id in cluster.agents.places(&offer.agent().id) {
                 self.keep_place(id, offer);
             }
         }
-        self.find_places(offers, statistics, cx);
-        self.adjust_reservations(offers, statistics, cx);
+        self.find_places(offers, statistics, round, cluster, volumes, images);
+        self.adjust_reservations(offers, statistics, round, cluster, volumes);
         if self.kind() == WorkloadKind::Job {
-            self.give_up_lost(cx);
+            self.give_up_lost(round, cluster, volumes);
         }
     }
 
     /// Gives up a job's unreachable tasks, because offers show that the masters have other agents.
-    fn give_up_lost(&mut self, cx: &mut Context) {
+    fn give_up_lost(&mut self, round: &mut Round, cluster: &mut Cluster, volumes: &mut Volumes) {
         for id in self.instances.lost() {
-            self.give_up(&id, cx);
+            self.give_up(&id, round, cluster, volumes);
         }
     }
 
@@ -307,32 +334,36 @@ impl Workload {
         mut template: Template,
         offers: &mut [Offer],
         statistics: &mut OfferStatistics,
-        cx: &mut Context,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &mut Volumes,
     ) {
         let app = template.app;
         let (Some(gang), Some(number)) = (app.gang(), self.waiting_gang()) else { return };
 
         let mut known = offers.to_vec();
-        let declined = self.gang_wait.declined.exchange(app, offers, cx);
+        let declined = self.gang_wait.declined.exchange(app, offers, round.now, &cluster.agents);
         // While the limit is too low for the gang, these offers would only lead to conflicts.
         if self.quota.shortage.is_none() {
             known.extend(declined);
         }
 
-        let plan = GangPlan::new(app, gang.size, &known, |offer| self.rate(&template, offer, cx));
+        let plan = GangPlan::new(app, gang.size, &known, |offer| {
+            self.rate(&template, offer, round, cluster, volumes)
+        });
         if plan.size() < gang.size {
-            self.gang_wait.note_shortage(&app.id, gang.size, &plan, &known, cx);
+            self.gang_wait.note_shortage(&app.id, gang.size, &plan, &known, round);
             for (position, mismatches) in plan.into_rejections() {
                 let Some(offer) = offers.get(position) else { continue };
-                statistics.record_unused(cx.time(), offer.message(), offer.agent(), mismatches);
+                statistics.record_unused(round.time(), offer.message(), offer.agent(), mismatches);
             }
             return;
         }
 
         // No definition gives a gang volumes.
-        let Ok(grant) = cx.grants().for_launch(app, 0, None) else { return };
+        let Ok(grant) = cluster.grants(volumes).for_launch(app, 0, None) else { return };
         let Some(run) = self.record.runs.active_mut(number) else { return };
-        let (attempt, shared) = GangAttempt::begin(run, app, gang, cx);
+        let (attempt, shared) = GangAttempt::begin(run, app, gang, round);
         self.record.attempt = Some(attempt);
         self.releases.bind_run(number, app);
         template.gang = Some(shared);
@@ -340,22 +371,23 @@ impl Workload {
         let mut used = BTreeSet::new();
         for (rank, (position, allocation)) in (0..).zip(plan.apply(&mut known)) {
             let offer = &mut known[position];
-            let uuid = cx.last_restore.mark(cx.ids.next_uuid());
+            let uuid = cluster.last_restore.mark(round.ids.next_uuid());
             let id = InstanceId::new(app.id.clone(), uuid, rank);
-            self.start_task(&template, (id, (Some(number), rank)), allocation, &grant, offer, cx);
-            statistics.record_used(cx.time(), &offer.agent().id);
+            let admission = Admission { id, key: (Some(number), rank), allocation, grant: &grant };
+            self.start_task(&template, admission, offer, round, cluster, volumes);
+            statistics.record_used(round.time(), &offer.agent().id);
             used.insert(position);
         }
 
         if let Some(first) = self.instances().next() {
-            cx.commits.push(placement::commit(first, &mut known, used));
+            round.commits.push(placement::commit(first, &mut known, used));
         }
         known.truncate(offers.len());
         offers.swap_with_slice(&mut known);
 
         self.gang_wait.note_commit();
         self.quota.shortage = None;
-        self.save(cx);
+        self.save(&mut round.store);
     }
 
     /// Rates the offer's agent as a place for ranks, given room.
@@ -363,13 +395,16 @@ impl Workload {
         &self,
         template: &Template,
         offer: &Offer,
-        cx: &Context,
+        round: &Round,
+        cluster: &Cluster,
+        volumes: &Volumes,
     ) -> Result<Rating, Vec<Mismatch>> {
-        self.check_rank(template, offer, cx)?;
+        self.check_rank(template, offer, round, cluster, volumes)?;
 
         let agent = &offer.agent().id;
-        let penalty = (self.failed_starts.penalty(agent, cx.now), cx.is_short_of_memory(agent));
-        Ok(Rating { penalty, load: cx.agents.count(agent) })
+        let penalty =
+            (self.failed_starts.penalty(agent, round.now), cluster.is_short_of_memory(agent));
+        Ok(Rating { penalty, load: cluster.agents.count(agent) })
     }
 
     /// Checks that the first rank of a gang may start on the offer's agent, given room.
@@ -377,11 +412,13 @@ impl Workload {
         &self,
         template: &Template,
         offer: &Offer,
-        cx: &Context,
+        round: &Round,
+        cluster: &Cluster,
+        volumes: &Volumes,
     ) -> Result<(), Vec<Mismatch>> {
-        match check_external_volumes(template.app, offer, cx) {
+        match check_external_volumes(template.app, offer, cluster) {
             Some(mismatch) => Err(vec![mismatch]),
-            None => self.check_agent(template, offer, cx),
+            None => self.check_agent(template, offer, round, cluster, volumes),
         }
     }
 
@@ -389,39 +426,42 @@ impl Workload {
         &mut self,
         template: &mut Template,
         offer: &mut Offer,
-        cx: &mut Context,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &mut Volumes,
     ) -> Result<(), Vec<Mismatch>> {
-        if let Some(mismatch) = check_external_volumes(template.app, offer, cx) {
+        if let Some(mismatch) = check_external_volumes(template.app, offer, cluster) {
             return Err(vec![mismatch]);
         }
-        if let Some(mismatch) = cx.images.view().check_agent(template.app, offer.agent()) {
+        if let Some(mismatch) = template.images.check_agent(template.app, offer.agent()) {
             return Err(vec![mismatch]);
         }
 
         if template.app.has_mounts() {
-            self.launch_at_home(template, offer, cx)?;
-        } else if let Some(outcome) = self.relaunch_any(template, offer, cx) {
+            self.launch_at_home(template, offer, round, cluster, volumes)?;
+        } else if let Some(outcome) = self.relaunch_any(template, offer, round, cluster, volumes) {
             outcome?;
         } else {
-            self.check_agent(template, offer, cx)?;
+            self.check_agent(template, offer, round, cluster, volumes)?;
             let agent = offer.agent().id.clone();
             // Choosing the slot of a job uses the slot up, so that must wait until the offer fits.
             let index = if self.kind() == WorkloadKind::Job {
                 0
             } else {
-                self.next_slot(template.app, &agent, cx).1
+                self.next_slot(template.app, &agent, &cluster.agents).1
             };
-            let grant = cx
-                .grants()
+            let grant = cluster
+                .grants(volumes)
                 .for_launch(template.app, index, None)
                 .map_err(|wait| vec![wait.into()])?;
-            let uuid = cx.last_restore.mark(cx.ids.next_uuid());
+            let uuid = cluster.last_restore.mark(round.ids.next_uuid());
             let new_id = InstanceId::new(self.id().clone(), uuid, index);
-            let allocation = offer.take(&template.demand, &new_id, cx)?;
+            let allocation = offer.take(&template.demand, &new_id, cluster)?;
 
-            let key = self.next_slot(template.app, &agent, cx);
+            let key = self.next_slot(template.app, &agent, &cluster.agents);
             let id = self.idle_instance(key).map_or(new_id, |idle| idle.id.clone());
-            self.start_task(template, (id, key), allocation, &grant, offer, cx);
+            let admission = Admission { id, key, allocation, grant: &grant };
+            self.start_task(template, admission, offer, round, cluster, volumes);
         }
 
         template.idle_by_agent.remove(&offer.agent().id);
@@ -434,27 +474,29 @@ impl Workload {
         &mut self,
         template: &Template,
         offer: &mut Offer,
-        cx: &mut Context,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &mut Volumes,
     ) -> Result<(), Vec<Mismatch>> {
         let app = template.app;
-        let Some(key @ (_, index)) = self.slot_at_home(app, &offer.agent().id, cx) else {
+        let Some(key @ (_, index)) = self.slot_at_home(app, &offer.agent().id, volumes) else {
             return Err(vec![Mismatch::Reservation]);
         };
-        let mut mismatches = self.bans(cx);
-        mismatches.extend(refusal(app, &offer.agent().id, cx));
-        let grant = match cx.grants().for_launch(app, index, None) {
+        let mut mismatches = self.bans(round, &cluster.last_restore, volumes);
+        mismatches.extend(refusal(app, &offer.agent().id, &cluster.engine));
+        let grant = match cluster.grants(volumes).for_launch(app, index, None) {
             Ok(grant) if mismatches.is_empty() => grant,
             Ok(_) => return Err(mismatches),
             Err(wait) => {
                 if matches!(wait, VolumeRefusal::Stray | VolumeRefusal::Inventory) {
-                    cx.engine.search.intensify(cx.now);
+                    cluster.engine.search.intensify(round.now);
                 }
                 mismatches.push(wait.into());
                 return Err(mismatches);
             }
         };
 
-        let allocation = offer.take_from_room(app, &template.demand, cx)?;
+        let allocation = offer.take_from_room(app, &template.demand, cluster)?;
         if let Some(job) = &self.instances.target().app.mezzo.job
             && self.record.runs.next_slot(job) == Some(key)
         {
@@ -463,20 +505,23 @@ impl Workload {
 
         let id = match self.idle_instance(key) {
             Some(idle) => idle.id.clone(),
-            None => {
-                InstanceId::new(app.id.clone(), cx.last_restore.mark(cx.ids.next_uuid()), index)
-            }
+            None => InstanceId::new(
+                app.id.clone(),
+                cluster.last_restore.mark(round.ids.next_uuid()),
+                index,
+            ),
         };
-        self.start_task(template, (id, key), allocation, &grant, offer, cx);
+        let admission = Admission { id, key, allocation, grant: &grant };
+        self.start_task(template, admission, offer, round, cluster, volumes);
         Ok(())
     }
 
     /// Returns the first slot that is due for `app`, and whose volumes are on `agent`.
-    fn slot_at_home(&self, app: &App, agent: &AgentId, cx: &Context) -> Option<SlotKey> {
-        if !cx.volumes.has_project_on(&app.volume_project(), agent) {
+    fn slot_at_home(&self, app: &App, agent: &AgentId, volumes: &Volumes) -> Option<SlotKey> {
+        if !volumes.has_project_on(&app.volume_project(), agent) {
             return None;
         }
-        self.due_slots(app).find(|(_, index)| cx.volumes.are_on(app, *index, agent))
+        self.due_slots(app).find(|(_, index)| volumes.are_on(app, *index, agent))
     }
 
     /// Returns all slots in which `app` may start with the volumes of its project, the most urgent
@@ -515,7 +560,9 @@ impl Workload {
         &mut self,
         template: &Template,
         offer: &mut Offer,
-        cx: &mut Context,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &mut Volumes,
     ) -> Option<Result<(), Vec<Mismatch>>> {
         // A volume that has passed to the project keeps the label of its instance.
         let is_resident =
@@ -533,7 +580,7 @@ impl Workload {
         let mut first_failure = None;
         for id in Vec::from_iter(waiting.map(|instance| instance.id.clone())) {
             let Some(instance) = self.instances.get(&id).cloned() else { continue };
-            match self.relaunch(template, &instance, offer, cx) {
+            match self.relaunch(template, &instance, offer, round, cluster, volumes) {
                 Ok(()) => return Some(Ok(())),
                 failure => first_failure = first_failure.or(Some(failure)),
             }
@@ -547,42 +594,48 @@ impl Workload {
         template: &Template,
         instance: &Instance,
         offer: &mut Offer,
-        cx: &mut Context,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &mut Volumes,
     ) -> Result<(), Vec<Mismatch>> {
-        let grant = check_relaunch(template.app, instance, cx).map_err(|problem| vec![problem])?;
+        let grant = check_relaunch(template.app, instance, cluster, volumes)
+            .map_err(|problem| vec![problem])?;
         if let Some(later) = self.release_of_volumes(instance, template.app) {
             if self.has_given_up(later) {
                 return Err(vec![Mismatch::Policy("the instance's release has failed too often")]);
             }
             return self.relaunch(
-                &Template::new(later, template.enforce_role),
+                &Template::new(later, template.enforce_role, template.images),
                 instance,
                 offer,
-                cx,
+                round,
+                cluster,
+                volumes,
             );
         }
 
         let id = &instance.id;
         let demand = &template.demand;
         let taken = if instance.is_resident() {
-            offer.take_grown(demand, id, cx)
+            offer.take_grown(demand, id, cluster)
         } else {
-            offer.take(demand, id, cx).map(Some)
+            offer.take(demand, id, cluster).map(Some)
         };
         let allocation = match taken {
             Ok(allocation) => allocation,
             Err(mismatches)
                 if mismatches != [Mismatch::Reservation]
-                    || cx.volumes.creation_of(id) == VolumeCreation::Used =>
+                    || volumes.creation_of(id) == VolumeCreation::Used =>
             {
                 return Err(mismatches);
             }
-            Err(_) => Some(offer.take(demand, id, cx)?),
+            Err(_) => Some(offer.take(demand, id, cluster)?),
         };
 
         if let Some(allocation) = allocation {
-            let place = (id.clone(), instance.slot());
-            self.start_task(template, place, allocation, &grant, offer, cx);
+            let admission =
+                Admission { id: id.clone(), key: instance.slot(), allocation, grant: &grant };
+            self.start_task(template, admission, offer, round, cluster, volumes);
         }
         Ok(())
     }
@@ -607,7 +660,9 @@ impl Workload {
         &self,
         template: &Template,
         offer: &Offer,
-        cx: &Context,
+        round: &Round,
+        cluster: &Cluster,
+        volumes: &Volumes,
     ) -> Result<(), Vec<Mismatch>> {
         let app = template.app;
         let capacity = self.capacity();
@@ -620,10 +675,16 @@ impl Workload {
         if mismatches.is_empty() && self.instances.target().matches(app) {
             mismatches = self.instances.occupancy().check(offer.agent(), capacity.desired);
         }
-        mismatches.extend(self.check_agent_itself(template, offer.agent(), cx));
+        mismatches.extend(self.check_agent_itself(
+            template,
+            offer.agent(),
+            round,
+            cluster,
+            volumes,
+        ));
         // A replacement adds no instance to an agent that awaits its maintenance.
-        if self.slot_placed_on(&offer.agent().id, cx).is_none() {
-            mismatches.extend(offer.check_maintenance(cx));
+        if self.slot_placed_on(&offer.agent().id, &cluster.agents).is_none() {
+            mismatches.extend(offer.check_maintenance(round));
         }
         if mismatches.is_empty() { Ok(()) } else { Err(mismatches) }
     }
@@ -633,25 +694,40 @@ impl Workload {
         &self,
         template: &Template,
         agent: &AgentProfile,
-        cx: &Context,
+        round: &Round,
+        cluster: &Cluster,
+        volumes: &Volumes,
     ) -> Vec<Mismatch> {
         let mut mismatches = template.patterns.check(agent, self.capacity().desired);
-        mismatches.extend(check_machine(template.app, &template.network, agent, cx));
-        mismatches.extend(self.bans(cx));
+        mismatches.extend(check_machine(
+            template.app,
+            &template.network,
+            agent,
+            cluster,
+            template.images,
+        ));
+        mismatches.extend(self.bans(round, &cluster.last_restore, volumes));
         mismatches
     }
 
     /// Returns whether a working instance may move to the offer's agent, given room and a place
     /// within its constraints.
-    pub(super) fn accepts_move(&self, template: &Template, offer: &Offer, cx: &Context) -> bool {
+    pub(super) fn accepts_move(
+        &self,
+        template: &Template,
+        offer: &Offer,
+        round: &Round,
+        cluster: &Cluster,
+        volumes: &Volumes,
+    ) -> bool {
         let agent = &offer.agent().id;
         !offer.is_full()
-            && cx.has_room_for_launch(&template.app.role)
-            && !cx.is_evacuating(agent)
-            && self.failed_starts.penalty(agent, cx.now) == 0
-            && check_external_volumes(template.app, offer, cx).is_none()
-            && offer.check_maintenance(cx).is_none()
-            && self.check_agent_itself(template, offer.agent(), cx).is_empty()
+            && round.has_room_for_launch(&template.app.role)
+            && !cluster.is_evacuating(agent)
+            && self.failed_starts.penalty(agent, round.now) == 0
+            && check_external_volumes(template.app, offer, cluster).is_none()
+            && offer.check_maintenance(round).is_none()
+            && self.check_agent_itself(template, offer.agent(), round, cluster, volumes).is_empty()
     }
 
     /// The volumes of a removed app return when its tasks have ended, so they are worth the wait.
@@ -662,21 +738,25 @@ impl Workload {
     }
 
     /// Returns the rules that forbid a new instance on every agent.
-    pub(super) fn bans(&self, cx: &Context) -> Vec<Mismatch> {
+    pub(super) fn bans(
+        &self,
+        round: &Round,
+        last_restore: &LastRestore,
+        volumes: &Volumes,
+    ) -> Vec<Mismatch> {
         let mut mismatches = Vec::new();
         let reuses_record =
             self.kind() == WorkloadKind::Movable && self.instances.count(Mark::Vacant) > 0;
-        if !reuses_record && cx.check_ceilings(&tenant::of_app(self.id()), 0, 0).is_err() {
+        if !reuses_record && round.check_ceilings(&tenant::of_app(self.id()), 0, 0).is_err() {
             mismatches.push(Mismatch::Policy("the scheduler's full storage prevents a start"));
         }
-        if self.kind() == WorkloadKind::Resident && cx.last_restore.lacks_agents() {
+        if self.kind() == WorkloadKind::Resident && last_restore.lacks_agents() {
             mismatches.push(Mismatch::Policy(
                 "new volumes wait for the agents to return after the restore, or for `mezzo \
                  mark-agent-gone`",
             ));
         }
-        if self.kind() == WorkloadKind::Resident && !cx.volumes.conflicts_of(self.app()).is_empty()
-        {
+        if self.kind() == WorkloadKind::Resident && !volumes.conflicts_of(self.app()).is_empty() {
             mismatches
                 .push(Mismatch::Policy("new volumes wait for the choice of contested volumes"));
         }
@@ -684,11 +764,11 @@ impl Workload {
     }
 
     /// Chooses the slot of a launch. Missing instances come before replacements.
-    fn next_slot(&mut self, app: &App, agent: &AgentId, cx: &Context) -> SlotKey {
+    fn next_slot(&mut self, app: &App, agent: &AgentId, agents: &Agents) -> SlotKey {
         let first =
             |mark| self.instances.marked(mark).find(|key| !self.instances.delays().contains(*key));
         let target = self.instances.target();
-        let placed = self.slot_placed_on(agent, cx);
+        let placed = self.slot_placed_on(agent, agents);
         let key = match &target.app.mezzo.job {
             Some(job) => first(Mark::Vacant).or_else(|| self.record.runs.take_slot(job)),
             None if target.is_pinned() => self.record.replacements.waiting(&self.instances).next(),
@@ -703,8 +783,8 @@ impl Workload {
     }
 
     /// Returns a slot that is due for a launch, and whose place is on `agent`.
-    fn slot_placed_on(&self, agent: &AgentId, cx: &Context) -> Option<SlotKey> {
-        let keepers = cx.agents.places(agent).filter_map(|id| self.instances.get(id));
+    fn slot_placed_on(&self, agent: &AgentId, agents: &Agents) -> Option<SlotKey> {
+        let keepers = agents.places(agent).filter_map(|id| self.instances.get(id));
         keepers.map(Instance::slot).find(|key| {
             self.instances.has(*key, Mark::Vacant) && !self.instances.delays().contains(*key)
         })
@@ -724,44 +804,46 @@ impl Workload {
     fn start_task(
         &mut self,
         template: &Template,
-        (id, (run, index)): (InstanceId, SlotKey),
-        allocation: Allocation,
-        grant: &Grant<Launching>,
+        admission: Admission,
         offer: &mut Offer,
-        cx: &mut Context,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &mut Volumes,
     ) {
+        let Admission { id, key: (run, index), allocation, grant } = admission;
         if template.app.is_resident() && self.instances.get(&id).is_none() {
-            prepare_new_volume(&mut self.instances, (run, index), cx);
+            prepare_new_volume(&mut self.instances, (run, index), round, cluster, volumes);
         }
 
         if let Some(run) = run.and_then(|number| self.record.runs.active_mut(number)) {
-            run.launched_at.get_or_insert(cx.time());
+            run.launched_at.get_or_insert(round.time());
         }
         if self.releases.note_launch(template.app) {
-            self.review_stand_in(cx);
+            self.review_stand_in(round, &mut cluster.peerings);
         }
-        let watches_volumes = self.releases.needs_watch(template.app, cx.time());
+        let watches_volumes = self.releases.needs_watch(template.app, round.time());
         if self.instances.target().matches(template.app) {
-            self.restart_stand_in_delay(cx);
+            self.restart_stand_in_delay(round);
         }
 
         // The new task takes over the place, so that a retry or a rollback finds the room too.
         let mut slot = self.instances.slot((run, index)).iter();
         let keeper = slot.find(|old| old.kept_place().is_some()).map(|old| old.id.clone());
         if let Some(keeper) = &keeper {
-            self.instances.edit(keeper, cx, |old| old.place = None);
+            self.instances.edit(keeper, round, cluster, volumes, |old| old.place = None);
         }
 
         let previous = self.instances.get(&id);
-        let incarnation = previous.map_or(1, |previous| cx.last_restore.next_incarnation(previous));
+        let incarnation =
+            previous.map_or(1, |previous| cluster.last_restore.next_incarnation(previous));
         let agent = offer.agent().clone();
         let task_id = |container: Option<&str>| id.task_id(container, incarnation).to_string();
         let launch = Launch {
             volumes: grant.mounts().clone(),
-            seeds: template.seeds.of(template.app, index, &cx.volumes),
+            seeds: template.seeds.of(template.app, index, volumes),
             watches_volumes,
-            search_domain: search_domain(template.app, cx),
-            peerings: cx.peerings.of(template.app),
+            search_domain: search_domain(template.app, &round.config, cluster),
+            peerings: cluster.peerings.of(template.app),
             task_id: task_id(template.app.is_pod().then_some("_pod")),
             agent_id: agent.id.to_string(),
             host: agent.hostname.clone(),
@@ -778,24 +860,24 @@ impl Workload {
         if template.app.is_pod() {
             let mut group = template.app.task_group(&launch, |name| task_id(Some(name)));
             for task in &mut group.task_group.tasks {
-                cx.images.view().add_holders_to_task(task);
+                template.images.add_holders_to_task(task);
             }
             offer.launch_group(group);
         } else {
             let mut task = template.app.task_info(&launch);
-            cx.images.view().add_holders_to_task(&mut task);
+            template.images.add_holders_to_task(&mut task);
             offer.launch(task);
         }
-        cx.launch_bytes.take(&template.app.role, offer.launch_bytes() - earlier_bytes);
+        round.launch_bytes.take(&template.app.role, offer.launch_bytes() - earlier_bytes);
 
-        let staged_at = self.instances.target().launch_time(template.app, cx.time());
+        let staged_at = self.instances.target().launch_time(template.app, round.time());
         let instance = Instance {
-            has_surplus: template.app.is_resident() && offer.has_surplus(&id, cx),
+            has_surplus: template.app.is_resident() && offer.has_surplus(&id, cluster),
             has_room_for: None,
             place: keeper.map(|_| agent.clone()),
             is_foreign: false,
             found_size: None,
-            disks: cx.engine.volumes_in(&allocation.resources),
+            disks: cluster.engine.volumes_in(&allocation.resources),
             precedence: previous.map_or(0, |previous| previous.precedence),
             follows_failure: previous
                 .is_some_and(|previous| self.stop_order().has_crashed(previous)),
@@ -818,11 +900,11 @@ impl Workload {
             self.releases.watched.add(&instance);
         }
         if self.releases.watched.take_news() {
-            self.save(cx);
+            self.save(&mut round.store);
         }
-        cx.volumes.note_launch(grant, instance.own_disks());
-        note_task(&instance, cx);
-        self.instances.launch(instance, cx);
+        volumes.note_launch(grant, instance.own_disks());
+        note_task(&instance, &cluster.last_restore, volumes);
+        self.instances.launch(instance, round, cluster, volumes);
     }
 }
 
@@ -832,11 +914,12 @@ pub(crate) fn check_machine(
     app: &App,
     network: &NetworkMode,
     agent: &AgentProfile,
-    cx: &Context,
+    cluster: &Cluster,
+    images: ImageView,
 ) -> Vec<Mismatch> {
-    let mut mismatches = Vec::from_iter(cx.engine.conditions().check(&agent.id, network));
-    mismatches.extend(cx.images.view().check_agent(app, agent));
-    let is_remote = agent.region.is_some() && agent.region != cx.region;
+    let mut mismatches = Vec::from_iter(cluster.engine.conditions().check(&agent.id, network));
+    mismatches.extend(images.check_agent(app, agent));
+    let is_remote = agent.region.is_some() && agent.region != cluster.region;
     if is_remote && !app.may_leave_region() {
         mismatches.push(Mismatch::Policy("a remote region needs a constraint for @region"));
     }
@@ -847,9 +930,9 @@ pub(super) fn is_waiting(instance: &Instance) -> bool {
     instance.is_idle() && instance.goal == Goal::Running && !instance.has_completed()
 }
 
-fn search_domain(app: &App, cx: &Context) -> Option<String> {
-    if !cx.uses_network(app) {
+fn search_domain(app: &App, config: &Config, cluster: &Cluster) -> Option<String> {
+    if !cluster.uses_network(app) {
         return None;
     }
-    Some(AppNames::new(&app.id, &cx.config.framework_name)?.search_domain)
+    Some(AppNames::new(&app.id, &config.framework_name)?.search_domain)
 }

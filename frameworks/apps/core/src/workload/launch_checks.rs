@@ -10,7 +10,7 @@ use std::time::Duration;
 use mezzo_apps_model::{App, Timestamp};
 use mezzo_types::AgentId;
 
-use crate::context::Context;
+use crate::round::Round;
 use crate::timers::{AppTimer, Timer};
 use crate::{Effect, LaunchCheck};
 
@@ -54,10 +54,10 @@ impl LaunchChecks {
         &mut self,
         app: &Arc<App>,
         agent: &AgentId,
-        cx: &mut Context,
+        round: &mut Round,
     ) -> Result<(), NoConsent> {
         let question = self.0.entry((agent.clone(), app.config_version())).or_default();
-        let used_now = QuestionStage::Used(cx.now.mono_ns);
+        let used_now = QuestionStage::Used(round.now.mono_ns);
         if question.refusal.is_none()
             && [QuestionStage::Answered, used_now].contains(&question.stage)
         {
@@ -67,21 +67,21 @@ impl LaunchChecks {
 
         if matches!(question.stage, QuestionStage::Due | QuestionStage::Used(_)) {
             question.stage = QuestionStage::Asked;
-            cx.ask(Effect::CheckLaunch(LaunchCheck { app: app.clone(), agent: agent.clone() }));
+            round.ask(Effect::CheckLaunch(LaunchCheck { app: app.clone(), agent: agent.clone() }));
         }
         Err(question.refusal.clone().map_or(NoConsent::Unanswered, NoConsent::Refused))
     }
 
-    pub fn answer(&mut self, check: &LaunchCheck, refusal: Option<String>, cx: &mut Context) {
+    pub fn answer(&mut self, check: &LaunchCheck, refusal: Option<String>, round: &mut Round) {
         let LaunchCheck { app, agent } = check;
         let Some(question) = self.0.get_mut(&(agent.clone(), app.config_version())) else { return };
 
         // The next offers show this agent again, or another agent to try.
         if question.refusal.is_none() || refusal.is_none() {
-            cx.wakeups.add_role(&app.role);
+            round.wakeups.add_role(&app.role);
         }
         if refusal.is_some() {
-            cx.ensure_timer(Timer::App(app.id.clone(), AppTimer::LaunchCheck), RETRY_DELAY);
+            round.ensure_timer(Timer::App(app.id.clone(), AppTimer::LaunchCheck), RETRY_DELAY);
         }
         *question = LaunchQuestion { stage: QuestionStage::Answered, refusal };
     }

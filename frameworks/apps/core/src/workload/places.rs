@@ -23,7 +23,7 @@
 use std::sync::Arc;
 
 use mezzo_apps_model::App;
-use mezzo_apps_volumes::{Grant, Launching, VolumeRefusal};
+use mezzo_apps_volumes::{Grant, Launching, VolumeRefusal, Volumes};
 use mezzo_instances::{Replacement, Stop, Wait};
 use mezzo_proto::v1::TaskState;
 use mezzo_toolkit::{AcceptedResources, AgentProfile, Demand, Mismatch, Rejections};
@@ -36,11 +36,14 @@ use super::launch_checks::{LaunchChecks, NoConsent};
 use super::pulls::{PendingPull, Pulls};
 use super::slots::{SlotKey, Slots};
 use super::target::{Mark, WorkloadKind, active};
-use crate::context::Context;
+use crate::built_images::ImageView;
+use crate::cluster::{Cluster, InstanceEngine};
 use crate::offer::Offer;
 use crate::quota::{CHECK_INTERVAL, Shortage};
 use crate::rooms::{Size, demand_outside_room};
+use crate::round::Round;
 use crate::timers::Timer;
+use crate::volume_writers::VolumeWriters;
 use crate::{Goal, Instance, InstanceId, OfferStatistics};
 
 /// Maximum number of instances without a place that are examined after each event.
@@ -121,7 +124,13 @@ impl PlaceSearch {
 
 impl Workload {
     /// Stops the instances that must go, as far as the gate allows.
-    pub(super) fn replace_instances(&mut self, cx: &mut Context) {
+    pub(super) fn replace_instances(
+        &mut self,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &mut Volumes,
+        images: ImageView,
+    ) {
         self.search.unplaced.clear();
         self.search.lost.take_if(|key| !self.instances.has(*key, Mark::Vacant));
         // An instance that is stored as healthy may have failed since.
@@ -131,11 +140,13 @@ impl Workload {
 
         for mark in [Mark::Useless, Mark::Recovering, Mark::Superseded, Mark::Replaceable] {
             while let Some(id) = self.next_to_replace(mark) {
-                match self.stop_for_replacement(&id, None, cx) {
+                match self.stop_for_replacement(&id, None, round, cluster, volumes) {
                     Ok(()) => {}
                     Err(Wait::Held | Wait::Capacity) => break,
                     Err(Wait::NoPlace) if self.search.unplaced.len() == UNPLACED_MAX => break,
-                    Err(Wait::NoPlace) => self.replace_in_place(id, cx),
+                    Err(Wait::NoPlace) => {
+                        self.replace_in_place(id, round, cluster, volumes, images)
+                    }
                 }
             }
         }
@@ -156,25 +167,27 @@ impl Workload {
         &mut self,
         id: &InstanceId,
         place: Option<Arc<AgentProfile>>,
-        cx: &mut Context,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &mut Volumes,
     ) -> Result<(), Wait> {
         let Some(instance) = self.instances.get(id) else { return Ok(()) };
-        let mut replacement = self.describe_replacement(instance, cx);
+        let mut replacement = self.describe_replacement(instance, &cluster.writers);
         replacement.has_place |= place.is_some();
         let reason = Stop::Replace(replacement);
-        cx.engine.check_stop(&id.app, reason)?;
-        self.instances.stop(id, Goal::Running, reason, cx);
+        cluster.engine.check_stop(&id.app, reason)?;
+        self.instances.stop(id, Goal::Running, reason, round, cluster, volumes);
 
         if place.is_some() {
-            self.restart_stand_in_delay(cx);
+            self.restart_stand_in_delay(round);
         }
         if place.is_some() && self.kind() != WorkloadKind::Resident {
-            self.instances.edit(id, cx, |instance| instance.place = place);
+            self.instances.edit(id, round, cluster, volumes, |instance| instance.place = place);
         }
         Ok(())
     }
 
-    fn describe_replacement(&self, instance: &Instance, cx: &Context) -> Replacement {
+    fn describe_replacement(&self, instance: &Instance, writers: &VolumeWriters) -> Replacement {
         let target = self.instances.target();
         let slot = self.instances.slot(instance.slot());
         let mark = target.reason_to_stop(instance, slot);
@@ -189,7 +202,7 @@ impl Workload {
         }
 
         let is_useless = mark == Some(Mark::Useless);
-        let has_minimum = !is_useless && !self.must_stop_first(cx);
+        let has_minimum = !is_useless && !self.must_stop_first(writers);
         // An instance of the stable release may only be starting.
         let is_covered =
             active(slot).count() > 1 || self.instances.has(instance.slot(), Mark::Completed);
@@ -212,16 +225,25 @@ impl Workload {
     }
 
     /// Stops an instance whose replacement fits into its room, or notes why it does not fit.
-    fn replace_in_place(&mut self, id: InstanceId, cx: &mut Context) {
+    fn replace_in_place(
+        &mut self,
+        id: InstanceId,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &mut Volumes,
+        images: ImageView,
+    ) {
         let Some(instance) = self.instances.get(&id) else { return };
         if self.successors(instance).next().is_some() {
             return self.search.unplaced.push((id, NoPlace::Staging));
         }
 
         let agent = instance.agent.clone();
-        let room = self.check_own_room(instance, cx);
-        let Err(reason) = room.and_then(|()| self.prepare_place(&id, &agent, cx)) else {
-            _ = self.stop_for_replacement(&id, Some(agent), cx);
+        let room = self.check_own_room(instance, round, cluster, volumes, images);
+        let Err(reason) =
+            room.and_then(|()| self.prepare_place(&id, &agent, round, &cluster.engine, images))
+        else {
+            _ = self.stop_for_replacement(&id, Some(agent), round, cluster, volumes);
             return;
         };
 
@@ -233,9 +255,9 @@ impl Workload {
                 | NoPlace::Withheld(_)
                 | NoPlace::UnknownQuota
         ) {
-            cx.needs_quotas |= cx.quotas.recent(cx.now).is_none();
-            cx.quotas.readers.insert(id.app.clone());
-            cx.ensure_timer(Timer::Quotas, CHECK_INTERVAL);
+            round.readings.quotas |= cluster.quotas.recent(round.now).is_none();
+            cluster.quotas.readers.insert(id.app.clone());
+            round.ensure_timer(Timer::Quotas, CHECK_INTERVAL);
         }
         self.search.unplaced.push((id, reason));
     }
@@ -246,27 +268,35 @@ impl Workload {
         &mut self,
         id: &InstanceId,
         place: &AgentProfile,
-        cx: &mut Context,
+        round: &mut Round,
+        engine: &InstanceEngine,
+        images: ImageView,
     ) -> Result<(), NoPlace> {
         let Some(old) = self.instances.get(id) else { return Ok(()) };
         let Some(app) = self.instances.target().replacement() else { return Ok(()) };
 
-        let images = cx.images.view();
         if !images.knows_all(app) {
             return Err(NoPlace::NoLaunch("its image is lost"));
         }
-        if let Some(mismatch) = images.check_agent(app, place).or(refusal(app, &place.id, cx)) {
+        if let Some(mismatch) = images.check_agent(app, place).or(refusal(app, &place.id, engine)) {
             return Err(NoPlace::Mismatch(mismatch));
         }
 
-        self.search.pulls.require(app, &place.id, old, cx)?;
-        Ok(self.search.checks.require(app, &place.id, cx)?)
+        self.search.pulls.require(app, &place.id, old, round, images)?;
+        Ok(self.search.checks.require(app, &place.id, round)?)
     }
 
-    fn check_own_room(&self, instance: &Instance, cx: &Context) -> Result<(), NoPlace> {
-        let template = self.replacement_template(instance, cx)?;
-        check_home(template.app, instance, cx)?;
-        self.check_own_agent(&template, instance, cx)?;
+    fn check_own_room(
+        &self,
+        instance: &Instance,
+        round: &Round,
+        cluster: &Cluster,
+        volumes: &Volumes,
+        images: ImageView,
+    ) -> Result<(), NoPlace> {
+        let template = self.replacement_template(instance, cluster, images)?;
+        check_home(template.app, instance, cluster, volumes)?;
+        self.check_own_agent(&template, instance, round, cluster, volumes)?;
         if instance.is_resident() {
             return Ok(());
         }
@@ -278,7 +308,7 @@ impl Workload {
         }
 
         // The quotas decide whether the role gets the freed resources back.
-        let quotas = cx.quotas.recent(cx.now).ok_or(NoPlace::UnknownQuota)?;
+        let quotas = cluster.quotas.recent(round.now).ok_or(NoPlace::UnknownQuota)?;
         let [needed, freed] =
             [&template.demand, &instance.demand_outside_room()].map(Demand::quantities);
         if template.demand.accepted != AcceptedResources::Reserved
@@ -292,11 +322,12 @@ impl Workload {
 
     /// Returns the launch that would replace an instance, unless no agent could get that launch.
     /// Its demand omits the part that the project's room holds.
-    fn replacement_template(
-        &self,
+    fn replacement_template<'a>(
+        &'a self,
         instance: &Instance,
-        cx: &Context,
-    ) -> Result<Template<'_>, NoPlace> {
+        cluster: &Cluster,
+        images: ImageView<'a>,
+    ) -> Result<Template<'a>, NoPlace> {
         let app = self.instances.target().replacement();
         let app = app.ok_or(NoPlace::NoLaunch("no release of the app may start"))?;
 
@@ -307,12 +338,13 @@ impl Workload {
             "no agent that meets the new constraints has a ready instance"
         } else if self.search.lost.is_some() {
             "another replacement has lost its place"
-        } else if cx.writers.conflict(app).is_some_and(|writer| writer.instance.app != app.id) {
+        } else if cluster.writers.conflict(app).is_some_and(|writer| writer.instance.app != app.id)
+        {
             "another app writes to its external volume"
-        } else if cx.last_restore.lacks_agents() && app.is_sole_writer() {
+        } else if cluster.last_restore.lacks_agents() && app.is_sole_writer() {
             external_volumes::AWAITS_AGENTS
         } else {
-            let mut template = Template::new(app, false);
+            let mut template = Template::new(app, false, images);
             template.demand = demand_outside_room(app);
             return Ok(template);
         };
@@ -323,10 +355,12 @@ impl Workload {
         &self,
         template: &Template,
         instance: &Instance,
-        cx: &Context,
+        round: &Round,
+        cluster: &Cluster,
+        volumes: &Volumes,
     ) -> Result<(), NoPlace> {
         let agent = &instance.agent;
-        let condition = cx.engine.conditions().get(&agent.id);
+        let condition = cluster.engine.conditions().get(&agent.id);
         if instance.evacuating || condition.shutting_down {
             return Err(NoPlace::Leaving);
         }
@@ -341,9 +375,10 @@ impl Workload {
             return Ok(());
         }
         let mismatch = if self.instances.target().is_pinned() {
-            refusal(&instance.app, &agent.id, cx)
+            refusal(&instance.app, &agent.id, &cluster.engine)
         } else {
-            let mut mismatches = self.check_place(template, agent, cx).into_iter();
+            let mut mismatches =
+                self.check_place(template, agent, round, cluster, volumes).into_iter();
             mismatches.rfind(|mismatch| !agent.may_lack_facts_for(mismatch))
         };
         mismatch.map_or(Ok(()), |mismatch| Err(NoPlace::Mismatch(mismatch)))
@@ -354,9 +389,11 @@ impl Workload {
         &self,
         template: &Template,
         agent: &AgentProfile,
-        cx: &Context,
+        round: &Round,
+        cluster: &Cluster,
+        volumes: &Volumes,
     ) -> Vec<Mismatch> {
-        let mut mismatches = self.check_agent_itself(template, agent, cx);
+        let mut mismatches = self.check_agent_itself(template, agent, round, cluster, volumes);
         if !template.app.constraints.is_empty() {
             let mut placement = self.instances.placement(template.app).clone();
             for (_, place) in kept_places(&self.instances) {
@@ -378,12 +415,37 @@ impl Workload {
         &mut self,
         offers: &mut [Offer],
         statistics: &mut OfferStatistics,
-        cx: &mut Context,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &mut Volumes,
+        images: ImageView,
     ) {
         for instance in Vec::from_iter(self.unplaced().cloned()) {
-            let Some(offer) = self.find_place(&instance, offers, statistics, cx) else { continue };
-            if self.prepare_place(&instance.id, offer.agent(), cx).is_ok()
-                && self.stop_for_replacement(&instance.id, Some(offer.agent().clone()), cx).is_ok()
+            let Ok(template) = self.replacement_template(&instance, cluster, images) else {
+                continue;
+            };
+            let Some(offer) = self.find_place(
+                (&instance, &template),
+                offers,
+                statistics,
+                round,
+                cluster,
+                volumes,
+            ) else {
+                continue;
+            };
+            if self
+                .prepare_place(&instance.id, offer.agent(), round, &cluster.engine, images)
+                .is_ok()
+                && self
+                    .stop_for_replacement(
+                        &instance.id,
+                        Some(offer.agent().clone()),
+                        round,
+                        cluster,
+                        volumes,
+                    )
+                    .is_ok()
             {
                 self.keep_place(&instance.id, offer);
             }
@@ -392,29 +454,41 @@ impl Workload {
 
     fn find_place<'a>(
         &self,
-        instance: &Instance,
+        (instance, template): (&Instance, &Template),
         offers: &'a mut [Offer],
         statistics: &mut OfferStatistics,
-        cx: &Context,
+        round: &Round,
+        cluster: &Cluster,
+        volumes: &Volumes,
     ) -> Option<&'a mut Offer> {
-        let template = self.replacement_template(instance, cx).ok()?;
         let mut fitting = Vec::new();
         for offer in offers {
             if template.app.has_mounts()
-                && !cx.volumes.are_on(template.app, instance.index, &offer.agent().id)
+                && !volumes.are_on(template.app, instance.index, &offer.agent().id)
             {
                 continue;
             }
 
             let is_own = offer.agent().id == instance.agent.id;
             let mut mismatches = Vec::from_iter(offer.check_agent_support(template.app));
-            if is_own && matches!(self.check_own_room(instance, cx), Err(NoPlace::NeedsOffer)) {
+            if is_own
+                && matches!(
+                    self.check_own_room(instance, round, cluster, volumes, template.images),
+                    Err(NoPlace::NeedsOffer)
+                )
+            {
                 mismatches.extend(offer.check_room(&additional_room(&template.demand, instance)));
             } else if !is_own && template.app.has_mounts() {
                 mismatches.extend(offer.check_room(&template.demand));
             } else if !is_own && self.kind() == WorkloadKind::Movable {
-                mismatches.extend(self.check_place(&template, offer.agent(), cx));
-                mismatches.extend(offer.check_maintenance(cx));
+                mismatches.extend(self.check_place(
+                    template,
+                    offer.agent(),
+                    round,
+                    cluster,
+                    volumes,
+                ));
+                mismatches.extend(offer.check_maintenance(round));
                 mismatches.extend(offer.check_room(&template.demand));
             } else {
                 continue;
@@ -423,7 +497,7 @@ impl Workload {
             if mismatches.is_empty() {
                 fitting.push(offer);
             } else {
-                statistics.record_unused(cx.time(), offer.message(), offer.agent(), mismatches);
+                statistics.record_unused(round.time(), offer.message(), offer.agent(), mismatches);
             }
         }
 
@@ -431,7 +505,7 @@ impl Workload {
         fitting.into_iter().min_by_key(|offer| {
             let agent = offer.agent();
             let pull = self.search.pulls.outcome(&agent.id, template.app);
-            let places = cx.agents.places(&agent.id).count();
+            let places = cluster.agents.places(&agent.id).count();
             let has_refused = self.search.checks.has_refused(&agent.id, template.app);
             (has_refused || pull == Some(false), places, placement.crowding(agent), pull.is_none())
         })
@@ -501,8 +575,13 @@ impl Workload {
 }
 
 /// Checks that `app` may have its volumes, and that they and its room are on the instance's agent.
-fn check_home(app: &App, instance: &Instance, cx: &Context) -> Result<(), NoPlace> {
-    let grant = cx.grants().for_launch(app, instance.index, Some(&instance.id))?;
+fn check_home(
+    app: &App,
+    instance: &Instance,
+    cluster: &Cluster,
+    volumes: &Volumes,
+) -> Result<(), NoPlace> {
+    let grant = cluster.grants(volumes).for_launch(app, instance.index, Some(&instance.id))?;
     let Some(home) = grant.agent() else { return Ok(()) };
     let is_at_home = home.id == instance.agent.id;
 
@@ -510,7 +589,7 @@ fn check_home(app: &App, instance: &Instance, cx: &Context) -> Result<(), NoPlac
     if is_at_home && instance.has_task_in_room() && instance.app.role == app.role {
         needed = needed - Size::of(&instance.demand());
     }
-    if !cx.rooms.idle(app, &home.id).covers(needed) {
+    if !cluster.rooms.idle(app, &home.id).covers(needed) {
         return Err(NoPlace::Room);
     }
 
@@ -550,8 +629,8 @@ pub(super) fn additional_room(demand: &Demand, instance: &Instance) -> Demand {
 }
 
 /// Returns the problem for which an agent says that it refuses to launch `app`.
-pub(super) fn refusal(app: &App, agent: &AgentId, cx: &Context) -> Option<Mismatch> {
-    cx.engine.conditions().get(agent).refusal(app.has_local_volumes())
+pub(super) fn refusal(app: &App, agent: &AgentId, engine: &InstanceEngine) -> Option<Mismatch> {
+    engine.conditions().get(agent).refusal(app.has_local_volumes())
 }
 
 /// Checks that an instance that is bound to its agent can start `app`. It has no other agent, so it
@@ -559,8 +638,9 @@ pub(super) fn refusal(app: &App, agent: &AgentId, cx: &Context) -> Option<Mismat
 pub(super) fn check_relaunch(
     app: &App,
     instance: &Instance,
-    cx: &Context,
+    cluster: &Cluster,
+    volumes: &Volumes,
 ) -> Result<Grant<Launching>, Mismatch> {
-    let grant = cx.grants().for_launch(app, instance.index, Some(&instance.id))?;
-    refusal(&instance.app, &instance.agent.id, cx).map_or(Ok(grant), Err)
+    let grant = cluster.grants(volumes).for_launch(app, instance.index, Some(&instance.id))?;
+    refusal(&instance.app, &instance.agent.id, &cluster.engine).map_or(Ok(grant), Err)
 }

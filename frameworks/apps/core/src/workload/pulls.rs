@@ -7,7 +7,8 @@ use std::time::Duration;
 use mezzo_apps_model::{App, Timestamp};
 use mezzo_types::AgentId;
 
-use crate::context::Context;
+use crate::built_images::ImageView;
+use crate::round::Round;
 use crate::timers::{AppTimer, Timer};
 use crate::{Effect, Instance, Pull};
 
@@ -33,12 +34,12 @@ impl Pull {
         !images.is_empty() && !is_stored
     }
 
-    pub(crate) fn start(app: &Arc<App>, agent: &AgentId, cx: &mut Context) {
-        let mut images = Vec::from_iter(app.pulled_images().into_values());
-        for image in &mut images {
-            cx.images.view().add_holders(image);
+    pub(crate) fn start(app: &Arc<App>, agent: &AgentId, round: &mut Round, images: ImageView) {
+        let mut pulled = Vec::from_iter(app.pulled_images().into_values());
+        for image in &mut pulled {
+            images.add_holders(image);
         }
-        cx.ask(Effect::Pull(Pull { app: app.clone(), agent: agent.clone(), images }));
+        round.ask(Effect::Pull(Pull { app: app.clone(), agent: agent.clone(), images: pulled }));
     }
 }
 
@@ -54,14 +55,15 @@ impl Pulls {
         app: &Arc<App>,
         agent: &AgentId,
         old: &Instance,
-        cx: &mut Context,
+        round: &mut Round,
+        images: ImageView,
     ) -> Result<(), PendingPull> {
         if !Pull::is_needed(app, agent, old) {
             return Ok(());
         }
 
         let state = self.0.entry((agent.clone(), app.config_version())).or_insert_with(|| {
-            Pull::start(app, agent, cx);
+            Pull::start(app, agent, round, images);
             Err(PendingPull::Downloading)
         });
         state.clone()
@@ -75,15 +77,15 @@ impl Pulls {
         }
     }
 
-    pub fn end(&mut self, pull: &Pull, result: Result<(), String>, cx: &mut Context) {
+    pub fn end(&mut self, pull: &Pull, result: Result<(), String>, round: &mut Round) {
         let Pull { app, agent, .. } = pull;
         let Some(state) = self.0.get_mut(&(agent.clone(), app.config_version())) else { return };
         *state = result.map_err(PendingPull::Failed);
 
         // The next offers show this agent again, or another agent to try.
-        cx.wakeups.add_role(&app.role);
+        round.wakeups.add_role(&app.role);
         if state.is_err() {
-            cx.ensure_timer(Timer::App(app.id.clone(), AppTimer::Pull), RETRY_DELAY);
+            round.ensure_timer(Timer::App(app.id.clone(), AppTimer::Pull), RETRY_DELAY);
         }
     }
 

@@ -4,16 +4,19 @@
 //! the kill of all remaining instances, so the workload stops one instance at a time to make room
 //! for that instance's replacement.
 
+use mezzo_apps_volumes::Volumes;
 use mezzo_instances::{Replacement, Stop};
 use mezzo_toolkit::{AcceptedResources, Demand, Mismatch, Rejections};
 use mezzo_types::Quantities;
 
 use super::Workload;
 use super::target::{Mark, is_active};
-use crate::context::Context;
+use crate::cluster::Cluster;
 use crate::instance::Phase;
+use crate::last_restore::LastRestore;
 use crate::queue::Need;
 use crate::quota::{Quotas, Shortage, quantities_of};
+use crate::round::Round;
 use crate::{Goal, Instance};
 
 const RAISE_LIMIT: &str = "raise the limit with `mezzo quota set`";
@@ -41,7 +44,9 @@ impl Workload {
         need: &Need,
         rejections: &Rejections,
         quotas: &Quotas,
-        cx: &mut Context,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &mut Volumes,
     ) -> bool {
         self.quota.shortage = None;
         // A stopping task is about to return its share, and its end causes the next check.
@@ -52,7 +57,11 @@ impl Workload {
             return false;
         }
 
-        let Some(demand) = self.additional_demand(need, rejections, cx) else { return false };
+        let Some(demand) =
+            self.additional_demand(need, rejections, round, &cluster.last_restore, volumes)
+        else {
+            return false;
+        };
         let needed = quantities_of(&demand, need.app.gang().map_or(1, |gang| gang.size));
         self.quota.shortage = Shortage::find(quotas, &demand.role, &needed, &Quantities::new());
 
@@ -73,7 +82,14 @@ impl Workload {
                 min_healthy: self.desired().saturating_sub(1),
                 has_place: can_move,
             };
-            self.instances.stop(&id, Goal::Running, Stop::Replace(replacement), cx);
+            self.instances.stop(
+                &id,
+                Goal::Running,
+                Stop::Replace(replacement),
+                round,
+                cluster,
+                volumes,
+            );
         }
         true
     }
@@ -83,7 +99,9 @@ impl Workload {
         &self,
         need: &Need,
         rejections: &Rejections,
-        cx: &Context,
+        round: &Round,
+        last_restore: &LastRestore,
+        volumes: &Volumes,
     ) -> Option<Demand> {
         // The project reserves the resources, and reports its own limits.
         if need.app.has_mounts() {
@@ -91,7 +109,7 @@ impl Workload {
         }
 
         let has_reservations = need.app.is_resident();
-        let demand = if self.wants_any_agent(need, rejections, cx)
+        let demand = if self.wants_any_agent(need, rejections, round, last_restore, volumes)
             || (need.count > 0 && !has_reservations)
         {
             need.app.demand()

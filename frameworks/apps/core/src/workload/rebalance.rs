@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use mezzo_apps_model::api;
+use mezzo_apps_volumes::Volumes;
 use mezzo_types::AgentId;
 use serde::{Deserialize, Serialize};
 
@@ -19,8 +20,9 @@ use super::launch::Template;
 use super::pulls::PendingPull;
 use super::target::{Mark, WorkloadKind, active, is_active};
 use super::{Workload, counted};
-use crate::context::Context;
+use crate::cluster::{Cluster, InstanceEngine};
 use crate::offer::Offer;
+use crate::round::Round;
 use crate::timers::AppTimer;
 use crate::{Immovable, Instance, InstanceId};
 
@@ -58,7 +60,11 @@ struct Move {
 
 impl Workload {
     /// Starts to rebalance, unless that is already happening.
-    pub fn rebalance(&mut self, cx: &mut Context) -> Result<(), Immovable> {
+    pub fn rebalance(
+        &mut self,
+        round: &mut Round,
+        engine: &InstanceEngine,
+    ) -> Result<(), Immovable> {
         match self.kind() {
             _ if self.rebalancing().is_some() => return Ok(()),
             WorkloadKind::Job => return Err(Immovable::Job),
@@ -69,14 +75,18 @@ impl Workload {
             {
                 return Err(Immovable::Volumes);
             }
-            WorkloadKind::Movable if self.is_frozen(cx) || self.gave_up() || !self.is_settled() => {
+            WorkloadKind::Movable
+                if self.is_frozen(&round.config, engine)
+                    || self.gave_up()
+                    || !self.is_settled() =>
+            {
                 return Err(Immovable::Unsettled);
             }
             WorkloadKind::Movable => {}
         }
 
         self.record.rebalance = Some(Rebalancing::default());
-        self.save(cx);
+        self.save(&mut round.store);
         Ok(())
     }
 
@@ -118,7 +128,9 @@ impl Workload {
         &mut self,
         template: &mut Template,
         offers: &mut [Offer],
-        cx: &mut Context,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &mut Volumes,
     ) {
         if let Some(rebalance) = &mut self.record.rebalance {
             rebalance.has_seen_offers = true;
@@ -127,7 +139,7 @@ impl Workload {
         let mut usable = Vec::new();
         let mut full = Vec::new();
         for (index, offer) in offers.iter().enumerate() {
-            if self.accepts_move(template, offer, cx) {
+            if self.accepts_move(template, offer, round, cluster, volumes) {
                 let list = if offer.fits(&template.demand) { &mut usable } else { &mut full };
                 list.push(index);
             }
@@ -153,23 +165,36 @@ impl Workload {
             agent: source.agent.id.to_string(),
             starts_first: false,
         };
-        self.evacuate(&next.instance, cx);
+        self.evacuate(&next.instance, round, cluster, volumes);
         let (_, launches) = self.next_launches();
         next.starts_first = launches > 0;
         let offer = &mut offers[index];
         let has_begun = if next.starts_first {
-            self.launch_one(template, offer, cx).is_ok()
-        } else if let Err(missing) = self.prepare_place(&next.instance, offer.agent(), cx) {
+            self.launch_one(template, offer, round, cluster, volumes).is_ok()
+        } else if let Err(missing) = self.prepare_place(
+            &next.instance,
+            offer.agent(),
+            round,
+            &cluster.engine,
+            template.images,
+        ) {
             if let Some(rebalance) = &mut self.record.rebalance {
                 rebalance.problem = Some(format!("{}: {missing}", offer.agent().name()));
             }
             false
         } else {
             self.keep_place(&next.instance, offer);
-            self.stop_for_replacement(&next.instance, Some(offer.agent().clone()), cx).is_ok()
+            self.stop_for_replacement(
+                &next.instance,
+                Some(offer.agent().clone()),
+                round,
+                cluster,
+                volumes,
+            )
+            .is_ok()
         };
         if !has_begun {
-            self.cancel_evacuation(&next.instance, cx);
+            self.cancel_evacuation(&next.instance, round, cluster, volumes);
             return;
         }
 
@@ -178,7 +203,7 @@ impl Workload {
             rebalance.problem = None;
             rebalance.timeout = None;
         }
-        self.save(cx);
+        self.save(&mut round.store);
     }
 
     /// Returns the instance to move, and the position of its offer, which is one of `candidates`.
@@ -207,11 +232,16 @@ impl Workload {
     }
 
     /// Follows the current move, and limits the time of each wait.
-    pub(super) fn advance_rebalance(&mut self, cx: &mut Context) {
+    pub(super) fn advance_rebalance(
+        &mut self,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &mut Volumes,
+    ) {
         // The mark of a drain is not stored, and the end of a real drain removes it.
         if let Some(unmarked) = self.moving_instance().filter(|instance| !instance.evacuating) {
             let id = unmarked.id.clone();
-            self.evacuate(&id, cx);
+            self.evacuate(&id, round, cluster, volumes);
         }
 
         let mut waits_for_offer = false;
@@ -221,10 +251,10 @@ impl Workload {
             let has_failed = if current.starts_first {
                 is_vacant || self.instances.has(key, Mark::Leaving)
             } else {
-                is_vacant && !self.delay(cx.now).is_zero()
+                is_vacant && !self.delay(round.now).is_zero()
             };
             if has_failed {
-                self.end_rebalance(Some("a new instance has failed"), cx);
+                self.end_rebalance(Some("a new instance has failed"), round, cluster, volumes);
                 return;
             }
 
@@ -236,7 +266,7 @@ impl Workload {
                 rebalance.current = None;
                 rebalance.timeout = None;
                 rebalance.moved += u32::from(has_arrived);
-                self.save(cx);
+                self.save(&mut round.store);
             }
         }
 
@@ -244,7 +274,7 @@ impl Workload {
         // Even the worst distribution lets one instance stay. Further moves would only follow
         // agents that come and go.
         if self.seeks_move() && moved + 1 >= self.desired() {
-            self.end_rebalance(None, cx);
+            self.end_rebalance(None, round, cluster, volumes);
             return;
         }
 
@@ -257,11 +287,16 @@ impl Workload {
         if let Some(rebalance) = &mut self.record.rebalance
             && rebalance.timeout.replace(timeout) != Some(timeout)
         {
-            self.set_timer(AppTimer::Rebalance, Some(timeout), cx);
+            self.set_timer(AppTimer::Rebalance, Some(timeout), round);
         }
     }
 
-    pub(super) fn handle_rebalance_timeout(&mut self, cx: &mut Context) {
+    pub(super) fn handle_rebalance_timeout(
+        &mut self,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &Volumes,
+    ) {
         let problem = match self.rebalancing() {
             _ if !self.seeks_move() => Some("an instance did not become ready in time"),
             Some(Rebalancing { has_seen_offers: false, .. }) => {
@@ -269,17 +304,23 @@ impl Workload {
             }
             _ => None,
         };
-        self.end_rebalance(problem, cx);
+        self.end_rebalance(problem, round, cluster, volumes);
     }
 
     /// Ends a running rebalancing. An instance that has not begun to stop stays, and its
     /// replacement stops instead.
-    pub(super) fn end_rebalance(&mut self, problem: Option<&str>, cx: &mut Context) {
+    pub(super) fn end_rebalance(
+        &mut self,
+        problem: Option<&str>,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &Volumes,
+    ) {
         if let Some(Instance { id, agent, .. }) = self.moving_instance()
-            && !cx.is_evacuating(&agent.id)
+            && !cluster.is_evacuating(&agent.id)
         {
             let id = id.clone();
-            self.cancel_evacuation(&id, cx);
+            self.cancel_evacuation(&id, round, cluster, volumes);
         }
 
         let running = self.record.rebalance.as_mut().filter(|rebalance| !rebalance.has_ended);
@@ -289,11 +330,11 @@ impl Workload {
             rebalance.problem = Some(problem.to_owned());
         }
         if rebalance.current.take().is_some() {
-            cx.wakeups.add_role(&self.app().role);
+            round.wakeups.add_role(&self.app().role);
         }
 
-        self.set_timer(AppTimer::Rebalance, None, cx);
-        self.save(cx);
+        self.set_timer(AppTimer::Rebalance, None, round);
+        self.save(&mut round.store);
     }
 
     pub fn rebalance_status(&self) -> Option<api::Rebalance> {

@@ -12,13 +12,15 @@
 use std::time::Duration;
 
 use mezzo_apps_model::App;
+use mezzo_apps_volumes::Volumes;
 use mezzo_proto::v1;
 use mezzo_types::Resources;
 
 use super::instances::Instances;
 use super::target::Mark;
-use crate::context::Context;
+use crate::cluster::{Cluster, InstanceEngine};
 use crate::instance::Phase;
+use crate::round::Round;
 use crate::timers::{AppTimer, Timer};
 use crate::{Instance, InstanceId, calls};
 
@@ -43,13 +45,18 @@ impl ResizeAttempt {
     }
 
     /// Sends the calls of the next step when that is safe. Returns false if the attempt is over.
-    pub fn advance(&mut self, instances: &Instances, cx: &mut Context) -> bool {
+    pub fn advance(
+        &mut self,
+        instances: &Instances,
+        round: &mut Round,
+        engine: &InstanceEngine,
+    ) -> bool {
         let app = &instances.target().app;
         // An outdated task of the right size is being restarted on request.
         let is_due =
             |instance: &Instance| differs(&instance.app, app) && is_resizable(instance, app);
         while self.sent.pop_if(|id| !instances.get(id).is_some_and(is_due)).is_some() {}
-        if self.awaits_agents() || !cx.is_subscribed() || instances.counts().unconfirmed > 0 {
+        if self.awaits_agents() || !engine.is_subscribed() || instances.counts().unconfirmed > 0 {
             return instances.count(Mark::Stale) > 0;
         }
 
@@ -67,10 +74,10 @@ impl ResizeAttempt {
         let step =
             if is_shrinking { shrink_step(app, instances.target().count) } else { usize::MAX };
         for instance in due.take(step) {
-            cx.call(calls::resize(&instance.task_id(), request(app)));
+            round.call(calls::resize(&instance.task_id(), request(app)));
             self.sent.push(instance.id.clone());
         }
-        cx.set_timer(Timer::App(app.id.clone(), AppTimer::Resize), Some(TIMEOUT));
+        round.set_timer(Timer::App(app.id.clone(), AppTimer::Resize), Some(TIMEOUT));
         true
     }
 }
@@ -87,7 +94,9 @@ pub(super) fn observe(
     instances: &mut Instances,
     id: &InstanceId,
     size: &v1::TaskSize,
-    cx: &mut Context,
+    round: &mut Round,
+    cluster: &mut Cluster,
+    volumes: &Volumes,
 ) {
     let app = instances.target().app.clone();
     let Some(instance) = instances.get(id).filter(|instance| is_resizable(instance, &app)) else {
@@ -96,7 +105,7 @@ pub(super) fn observe(
 
     if amounts(&size.resources) == amounts(&request(&app)) {
         if differs(&instance.app, &app) {
-            instances.edit(id, cx, |instance| {
+            instances.edit(id, round, cluster, volumes, |instance| {
                 instance.task.available &= !shrinks(&instance.app, &app);
                 if app.has_segments() {
                     instance.task.resized_from.get_or_insert(instance.app.config_version());
@@ -106,7 +115,7 @@ pub(super) fn observe(
         }
     } else if amounts(&size.resources) != amounts(&request(&instance.app)) {
         // The definition changed again during the resize, for example by a rollback.
-        cx.call(calls::resize(&instance.task_id(), request(&app)));
+        round.call(calls::resize(&instance.task_id(), request(&app)));
     }
 }
 

@@ -23,6 +23,7 @@ use std::time::Duration;
 
 use mezzo_apps_model::routing::{Counts, Responses, Sample};
 use mezzo_apps_model::{App, Timestamp};
+use mezzo_apps_volumes::Volumes;
 use mezzo_types::TaskId;
 use serde::{Deserialize, Serialize};
 
@@ -31,8 +32,9 @@ use super::regression::{Baseline, RARE_VISIT_AGE_MAX, Recent, Regression, is_war
 use super::releases::Releases;
 use super::rollout::Capacity;
 use super::target::Mark;
-use crate::context::Context;
+use crate::cluster::Cluster;
 use crate::instance::Phase;
+use crate::round::Round;
 use crate::timers::{AppTimer, Timer};
 use crate::{Effect, Instance, InstanceId};
 
@@ -112,11 +114,17 @@ impl ResponseCheck {
 
     /// Ends the check of a release that another release replaces. Returns a check with the same
     /// baseline, because the instances of the stable release may be gone.
-    pub fn pass_on(mut self, instances: &Instances, cx: &mut Context) -> ResponseCheck {
-        self.retry(instances, cx);
-        self.stop_comparing(instances, cx);
+    pub fn pass_on(
+        mut self,
+        instances: &Instances,
+        round: &mut Round,
+        cluster: &Cluster,
+        volumes: &Volumes,
+    ) -> ResponseCheck {
+        self.retry(instances, round);
+        self.stop_comparing(instances, round);
         for instance in self.waiting.iter().filter_map(|id| instances.get(id)) {
-            instances.set_timer(instance, cx);
+            instances.set_timer(instance, round, cluster, volumes);
         }
         ResponseCheck { baseline: self.baseline, ..ResponseCheck::default() }
     }
@@ -127,33 +135,35 @@ impl ResponseCheck {
         is_deploying: bool,
         releases: &Releases,
         instances: &mut Instances,
-        cx: &mut Context,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &Volumes,
     ) {
         // A release that waits for other apps is compared too, so that its baseline precedes their
         // restarts.
         let may_proceed = releases.conditions.failure.is_none();
         if !is_checked(releases.newest()) {
-            self.retry(instances, cx);
-            self.stop_comparing(instances, cx);
+            self.retry(instances, round);
+            self.stop_comparing(instances, round);
         } else if !is_deploying || !may_proceed || releases.is_proven() || self.failure.is_some() {
-            self.stop_comparing(instances, cx);
+            self.stop_comparing(instances, round);
         } else if self.comparison.is_none() {
-            self.start_comparing(releases, instances, cx);
+            self.start_comparing(releases, instances, round);
         }
 
         if let Some(comparison) = &mut self.comparison {
-            comparison.review(instances, cx);
+            comparison.review(instances, round);
         }
         if !self.withholds_approval() {
             for id in std::mem::take(&mut self.waiting) {
                 if instances.get(&id).is_some_and(|instance| instance.phase() == Phase::Ready) {
-                    instances.make_available(&id, cx);
+                    instances.make_available(&id, round, cluster, volumes);
                 }
             }
         }
     }
 
-    fn start_comparing(&mut self, releases: &Releases, instances: &Instances, cx: &mut Context) {
+    fn start_comparing(&mut self, releases: &Releases, instances: &Instances, round: &mut Round) {
         let is_stable = |instance: &Instance| releases.has_proven(&instance.app);
         let has_stable = routed(instances, Mark::Stale).any(is_stable);
         if !self.baseline.is_known() && !has_stable {
@@ -163,18 +173,23 @@ impl ResponseCheck {
         let awaits_baseline =
             !self.baseline.is_known() || (has_stable && self.baseline.may_recover());
         self.comparison = Some(Comparison { awaits_baseline, ..Comparison::default() });
-        set_timer(instances, AppTimer::Baseline, awaits_baseline.then_some(BASELINE_WAIT_MAX), cx);
+        set_timer(
+            instances,
+            AppTimer::Baseline,
+            awaits_baseline.then_some(BASELINE_WAIT_MAX),
+            round,
+        );
 
         let id = &releases.newest().id;
-        cx.changed_endpoints.insert(id.clone());
-        cx.ask(Effect::ReadTraffic(id.clone()));
+        round.changed_endpoints.insert(id.clone());
+        round.ask(Effect::ReadTraffic(id.clone()));
     }
 
-    fn stop_comparing(&mut self, instances: &Instances, cx: &mut Context) {
+    fn stop_comparing(&mut self, instances: &Instances, round: &mut Round) {
         if self.comparison.take().is_some() {
-            set_timer(instances, AppTimer::Baseline, None, cx);
-            set_timer(instances, AppTimer::Verdict, None, cx);
-            cx.changed_endpoints.insert(instances.target().app.id.clone());
+            set_timer(instances, AppTimer::Baseline, None, round);
+            set_timer(instances, AppTimer::Verdict, None, round);
+            round.changed_endpoints.insert(instances.target().app.id.clone());
         }
     }
 
@@ -196,7 +211,9 @@ impl ResponseCheck {
         sample: Sample,
         is_disturbed: bool,
         instances: &mut Instances,
-        cx: &mut Context,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &Volumes,
     ) -> bool {
         let Some(comparison) = &mut self.comparison else { return false };
         if sample.release != instances.target().app.config_version().unix_ms() {
@@ -204,9 +221,10 @@ impl ResponseCheck {
         }
 
         if is_warm_up(sample.old.error_status) {
-            let end = comparison.old_warm_up.note_error(instances, Mark::Stale, cx);
-            comparison.baseline_doubt_end =
-                end.filter(|end| cx.time() < *end).map(|_| cx.time().plus(RARE_VISIT_AGE_MAX));
+            let end = comparison.old_warm_up.note_error(instances, Mark::Stale, round);
+            comparison.baseline_doubt_end = end
+                .filter(|end| round.time() < *end)
+                .map(|_| round.time().plus(RARE_VISIT_AGE_MAX));
         }
 
         let outline = self.baseline.outline();
@@ -218,18 +236,19 @@ impl ResponseCheck {
             && sample.old.error_status != 0
             && self.baseline.has_worked();
         if !sample.old.is_empty() && !is_excused {
-            comparison.follow_old_release(sample.old, &mut self.baseline, instances, cx);
+            comparison.follow_old_release(sample.old, &mut self.baseline, instances, round);
         }
 
         if is_disturbed
-            && cx.now.since(comparison.changed_ns) < DISTURBANCE_MAX
+            && round.now.since(comparison.changed_ns) < DISTURBANCE_MAX
             && let Verdict::Bad { since_ns, .. } = &mut comparison.verdict
         {
-            *since_ns = cx.now.mono_ns;
+            *since_ns = round.now.mono_ns;
         }
 
         if !sample.new.is_empty() && comparison.is_serving {
-            let lasting = comparison.judge(sample.new, &self.baseline, instances, cx);
+            let lasting =
+                comparison.judge(sample.new, &self.baseline, instances, round, cluster, volumes);
             self.failure = self.failure.take().or(lasting.map(describe_failure));
         }
         self.baseline.outline() != outline
@@ -246,10 +265,10 @@ impl ResponseCheck {
     }
 
     /// Gives a failed release another try, and thus requests.
-    pub fn retry(&mut self, instances: &Instances, cx: &mut Context) {
+    pub fn retry(&mut self, instances: &Instances, round: &mut Round) {
         if self.failure.take().is_some() {
-            self.stop_comparing(instances, cx);
-            cx.changed_endpoints.insert(instances.target().app.id.clone());
+            self.stop_comparing(instances, round);
+            round.changed_endpoints.insert(instances.target().app.id.clone());
         }
     }
 
@@ -309,14 +328,14 @@ impl ResponseCheck {
 
 impl Comparison {
     /// Starts anew whenever the new release gets its first instance, or loses its last instance.
-    fn review(&mut self, instances: &Instances, cx: &mut Context) {
+    fn review(&mut self, instances: &Instances, round: &mut Round) {
         let is_serving = routed(instances, Mark::Current).next().is_some();
         if is_serving != self.is_serving {
             self.is_serving = is_serving;
-            self.changed_ns = cx.now.mono_ns;
+            self.changed_ns = round.now.mono_ns;
             self.new = Recent::default();
             self.verdict = Verdict::Pending;
-            set_timer(instances, AppTimer::Verdict, is_serving.then_some(SILENCE_MAX), cx);
+            set_timer(instances, AppTimer::Verdict, is_serving.then_some(SILENCE_MAX), round);
         }
     }
 
@@ -327,9 +346,9 @@ impl Comparison {
         report: Responses,
         baseline: &mut Baseline,
         instances: &Instances,
-        cx: &mut Context,
+        round: &mut Round,
     ) {
-        baseline.responses = self.old.add(cx.now, report);
+        baseline.responses = self.old.add(round.now, report);
 
         // After errors, a few good responses may be luck.
         let is_in_doubt =
@@ -337,14 +356,14 @@ impl Comparison {
         let awaits_recovery = self.awaits_baseline
             && is_in_doubt
             && Capacity::new(instances).stops_first()
-            && cx.now.since(*self.recovery_since_ns.get_or_insert(cx.now.mono_ns))
+            && round.now.since(*self.recovery_since_ns.get_or_insert(round.now.mono_ns))
                 < WARM_UP_PATIENCE;
         if !awaits_recovery {
             self.awaits_baseline &= !baseline.is_known();
             return;
         }
 
-        set_timer(instances, AppTimer::Baseline, Some(BASELINE_WAIT_MAX), cx);
+        set_timer(instances, AppTimer::Baseline, Some(BASELINE_WAIT_MAX), round);
         if !baseline.has_worked() {
             self.old = Recent::default();
         }
@@ -356,25 +375,27 @@ impl Comparison {
         report: Responses,
         baseline: &Baseline,
         instances: &mut Instances,
-        cx: &mut Context,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &Volumes,
     ) -> Option<Regression> {
         let still_fails = report.error_status != 0;
-        let recent = self.new.add(cx.now, report);
+        let recent = self.new.add(round.now, report);
         if recent.gets.is_empty() {
             return None;
         }
-        set_timer(instances, AppTimer::Verdict, Some(SILENCE_MAX), cx);
+        set_timer(instances, AppTimer::Verdict, Some(SILENCE_MAX), round);
         if self.awaits_baseline {
             return None;
         }
 
         let Some(regression) = Regression::find(&recent, baseline) else {
             let may_lose_excuse = Regression::is_possible(&recent)
-                && self.awaits_warm_up(self.baseline_doubt_end, cx);
+                && self.awaits_warm_up(self.baseline_doubt_end, round);
             let is_open = may_lose_excuse
-                || cx.now.since(self.changed_ns) < baseline.wait_for_visitors(&recent);
+                || round.now.since(self.changed_ns) < baseline.wait_for_visitors(&recent);
             if is_open && matches!(self.verdict, Verdict::Good) {
-                withdraw_approval(instances, cx);
+                withdraw_approval(instances, round, cluster, volumes);
             }
             self.verdict = if is_open { Verdict::Pending } else { Verdict::Good };
             return None;
@@ -385,30 +406,37 @@ impl Comparison {
             is_warming_up |= was;
             since_ns
         } else {
-            withdraw_approval(instances, cx);
-            cx.now.mono_ns
+            withdraw_approval(instances, round, cluster, volumes);
+            round.now.mono_ns
         };
         self.verdict = Verdict::Bad { since_ns, is_warming_up, regression };
 
         let patience = if is_warming_up { WARM_UP_PATIENCE } else { PATIENCE };
-        let end = is_warming_up.then(|| self.new_warm_up.note_error(instances, Mark::Current, cx));
+        let end =
+            is_warming_up.then(|| self.new_warm_up.note_error(instances, Mark::Current, round));
         let has_lasted =
-            cx.now.since(since_ns) >= patience && !self.awaits_warm_up(end.flatten(), cx);
+            round.now.since(since_ns) >= patience && !self.awaits_warm_up(end.flatten(), round);
         (still_fails && has_lasted).then_some(regression)
     }
 
-    fn awaits_warm_up(&self, end: Option<Timestamp>, cx: &Context) -> bool {
-        cx.now.since(self.changed_ns) < DISTURBANCE_MAX && end.is_some_and(|end| cx.time() < end)
+    fn awaits_warm_up(&self, end: Option<Timestamp>, round: &Round) -> bool {
+        round.now.since(self.changed_ns) < DISTURBANCE_MAX
+            && end.is_some_and(|end| round.time() < end)
     }
 }
 
 impl WarmUp {
     /// Notes that the `Current` or the `Stale` release answers as in a warm-up. Returns the time by
     /// which all its routed instances must have warmed up.
-    fn note_error(&mut self, instances: &Instances, mark: Mark, cx: &Context) -> Option<Timestamp> {
+    fn note_error(
+        &mut self,
+        instances: &Instances,
+        mark: Mark,
+        round: &Round,
+    ) -> Option<Timestamp> {
         for instance in routed(instances, mark) {
             if self.tasks.insert(instance.task_id()) {
-                self.end = Some(cx.time().plus(WARM_UP_PATIENCE));
+                self.end = Some(round.time().plus(WARM_UP_PATIENCE));
             }
         }
         self.end
@@ -429,10 +457,15 @@ fn routed(instances: &Instances, mark: Mark) -> impl Iterator<Item = &Instance> 
 }
 
 /// Keeps the instances that were available before a regression from replacing old instances.
-fn withdraw_approval(instances: &mut Instances, cx: &mut Context) {
+fn withdraw_approval(
+    instances: &mut Instances,
+    round: &mut Round,
+    cluster: &mut Cluster,
+    volumes: &Volumes,
+) {
     let target = instances.target();
     for id in instances.ids(|instance| instance.task.available && target.is_current(instance)) {
-        instances.edit(&id, cx, |instance| instance.task.available = false);
+        instances.edit(&id, round, cluster, volumes, |instance| instance.task.available = false);
     }
 }
 
@@ -440,6 +473,6 @@ fn describe_failure(regression: Regression) -> String {
     format!("{regression}; if those errors are intended, set --check-responses=false")
 }
 
-fn set_timer(instances: &Instances, timer: AppTimer, delay: Option<Duration>, cx: &mut Context) {
-    cx.set_timer(Timer::App(instances.target().app.id.clone(), timer), delay);
+fn set_timer(instances: &Instances, timer: AppTimer, delay: Option<Duration>, round: &mut Round) {
+    round.set_timer(Timer::App(instances.target().app.id.clone(), timer), delay);
 }

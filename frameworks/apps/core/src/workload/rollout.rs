@@ -15,6 +15,7 @@
 use std::sync::Arc;
 
 use mezzo_apps_model::App;
+use mezzo_apps_volumes::Volumes;
 use mezzo_instances::Stop;
 
 use super::instances::Instances;
@@ -22,7 +23,8 @@ use super::replacements::Replacements;
 use super::scale_order::{StopOrder, instances_to_resume, put_first, volumes_to_reclaim};
 use super::slots::{SlotKey, Slots};
 use super::target::{Mark, RolloutStage, WorkloadKind};
-use crate::context::Context;
+use crate::cluster::Cluster;
+use crate::round::Round;
 use crate::{Goal, Instance};
 
 /// The numbers of instances that an app's upgrade strategy allows.
@@ -152,20 +154,22 @@ pub(super) fn scale(
     capacity: Capacity,
     order: StopOrder,
     replacements: &Replacements,
-    cx: &mut Context,
+    round: &mut Round,
+    cluster: &mut Cluster,
+    volumes: &mut Volumes,
 ) {
     let replaced = replacements.waiting(instances).count() as u32;
     let open_slots = |slots: &Slots| capacity.missing_slots(slots).saturating_sub(replaced);
-    resume_stopped_instances(instances, open_slots(instances), cx);
+    resume_stopped_instances(instances, open_slots(instances), round, cluster, volumes);
     if instances.target().kind == WorkloadKind::Resident
         && open_slots(instances) > 0
-        && cx.volumes.conflicts_of(&instances.target().app).is_empty()
+        && volumes.conflicts_of(&instances.target().app).is_empty()
     {
-        reclaim_kept_volumes(instances, open_slots(instances), cx);
+        reclaim_kept_volumes(instances, open_slots(instances), round, cluster, volumes);
     }
 
     if instances.target().app.has_volume_per_replica() {
-        close_gaps(instances, capacity.desired, cx);
+        close_gaps(instances, capacity.desired, round, cluster, volumes);
     }
 
     // An instance that is stored as healthy may have failed since.
@@ -175,35 +179,47 @@ pub(super) fn scale(
 
     let surplus = order.surplus_slots(instances, capacity.desired);
     if !surplus.is_empty() {
-        put_first(instances, &surplus, cx);
+        put_first(instances, &surplus, round, cluster, volumes);
     }
     for key in surplus {
-        retire(instances, key, Stop::Retire, cx);
+        retire(instances, key, Stop::Retire, round, cluster, volumes);
     }
 
     if instances.target().count == 0 {
         for id in instances.lost() {
-            instances.stop(&id, Goal::Stopped, Stop::Retire, cx);
+            instances.stop(&id, Goal::Stopped, Stop::Retire, round, cluster, volumes);
         }
     }
 }
 
 /// Gives the lowest free indexes to the instances that are about to get their first volumes per
 /// replica. Their tasks keep running.
-fn close_gaps(instances: &mut Instances, desired: u32, cx: &mut Context) {
+fn close_gaps(
+    instances: &mut Instances,
+    desired: u32,
+    round: &mut Round,
+    cluster: &mut Cluster,
+    volumes: &mut Volumes,
+) {
     let beyond = instances.marked(Mark::Member).filter(|(_, index)| *index >= desired);
     for key in Vec::from_iter(beyond) {
         let (_, index) = instances.free_slot();
         let slot = instances.slot(key).to_vec();
         if index < desired && !slot.iter().any(Instance::has_data_of_index) {
             for old in slot {
-                instances.launch(Instance { index, ..old }, cx);
+                instances.launch(Instance { index, ..old }, round, cluster, volumes);
             }
         }
     }
 }
 
-fn resume_stopped_instances(instances: &mut Instances, count: u32, cx: &mut Context) {
+fn resume_stopped_instances(
+    instances: &mut Instances,
+    count: u32,
+    round: &mut Round,
+    cluster: &mut Cluster,
+    volumes: &Volumes,
+) {
     let resumed = instances_to_resume(instances, count);
     let resumed = Vec::from_iter(resumed.iter().map(|instance| instance.id.clone()));
     if resumed.is_empty() {
@@ -211,16 +227,22 @@ fn resume_stopped_instances(instances: &mut Instances, count: u32, cx: &mut Cont
     }
 
     // Old records have no order, so a stopped instance can be ahead of a running instance.
-    put_first(instances, &[], cx);
+    put_first(instances, &[], round, cluster, volumes);
     for id in resumed {
-        instances.edit(&id, cx, |instance| instance.goal = Goal::Running);
+        instances.edit(&id, round, cluster, volumes, |instance| instance.goal = Goal::Running);
     }
 }
 
 /// Fills up to `count` slots with the volumes that an earlier app with the same id has left.
-fn reclaim_kept_volumes(instances: &mut Instances, count: u32, cx: &mut Context) {
+fn reclaim_kept_volumes(
+    instances: &mut Instances,
+    count: u32,
+    round: &mut Round,
+    cluster: &mut Cluster,
+    volumes: &mut Volumes,
+) {
     let app = instances.target().app.clone();
-    let reclaimed = volumes_to_reclaim(&app, &cx.volumes, &instances.keeping(), count);
+    let reclaimed = volumes_to_reclaim(&app, volumes, &instances.keeping(), count);
 
     let returning = reclaimed.iter().map(|kept| Instance::returning_to(kept, &app));
     for mut instance in Vec::from_iter(returning) {
@@ -228,14 +250,21 @@ fn reclaim_kept_volumes(instances: &mut Instances, count: u32, cx: &mut Context)
             let (_, index) = instances.free_slot();
             instance.index = index;
         }
-        instances.launch(instance, cx);
-        cx.wakeups.add_role(&app.role);
+        instances.launch(instance, round, cluster, volumes);
+        round.wakeups.add_role(&app.role);
     }
 }
 
 /// Stops the instances of a slot without a replacement.
-pub(super) fn retire(instances: &mut Instances, key: SlotKey, reason: Stop, cx: &mut Context) {
+pub(super) fn retire(
+    instances: &mut Instances,
+    key: SlotKey,
+    reason: Stop,
+    round: &mut Round,
+    cluster: &mut Cluster,
+    volumes: &mut Volumes,
+) {
     for id in Vec::from_iter(instances.slot(key).iter().map(|instance| instance.id.clone())) {
-        instances.stop(&id, Goal::Stopped, reason, cx);
+        instances.stop(&id, Goal::Stopped, reason, round, cluster, volumes);
     }
 }

@@ -8,13 +8,15 @@ use std::time::Duration;
 
 use mezzo_apps_model::api::{Run, RunState};
 use mezzo_apps_model::{Job, Overlap, Timestamp};
+use mezzo_apps_volumes::Volumes;
 use mezzo_instances::Stop;
 use serde::{Deserialize, Serialize};
 
 use super::instances::Instances;
 use super::slots::SlotKey;
 use crate::Goal;
-use crate::context::Context;
+use crate::cluster::Cluster;
+use crate::round::Round;
 
 /// Maximum number of active runs. Runs that last longer than their schedule's period would
 /// otherwise accumulate. At the limit, a manual run gets 409, and a scheduled run is skipped.
@@ -111,11 +113,19 @@ impl Runs {
 
     /// Adopts a new definition, which also applies to the remaining tasks of active runs, except in
     /// a gang.
-    pub fn define(&mut self, job: &Job, is_new: bool, instances: &mut Instances, cx: &mut Context) {
-        self.skip_missed(job, cx.time());
-        self.end_decided(job, instances, cx);
+    pub fn define(
+        &mut self,
+        job: &Job,
+        is_new: bool,
+        instances: &mut Instances,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &mut Volumes,
+    ) {
+        self.skip_missed(job, round.time());
+        self.end_decided(job, instances, round, cluster, volumes);
         if is_new && job.runs_when_created() {
-            self.start(cx.time());
+            self.start(round.time());
         }
     }
 
@@ -141,21 +151,23 @@ impl Runs {
         &mut self,
         job: &Job,
         instances: &mut Instances,
-        cx: &mut Context,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &mut Volumes,
     ) -> bool {
-        let Some(due) = self.due.filter(|due| *due <= cx.time()) else { return false };
+        let Some(due) = self.due.filter(|due| *due <= round.time()) else { return false };
         let Some(schedule) = &job.schedule else { return false };
-        self.due = schedule.next_after(cx.time());
+        self.due = schedule.next_after(round.time());
         if schedule.next_after(due) != self.due {
             self.news.push(RunNews::Missed(due, "no scheduler could start it in time"));
         }
 
         if schedule.overlap == Overlap::Replace {
-            self.stop(instances, Stop::Retire, cx);
+            self.stop(instances, Stop::Retire, round, cluster, volumes);
         }
         let may_start =
             matches!(schedule.overlap, Overlap::Allow | Overlap::Queue) || self.launched.is_empty();
-        if !may_start || !self.start(cx.time()) {
+        if !may_start || !self.start(round.time()) {
             self.news.push(RunNews::Missed(due, "an earlier run had not ended"));
         }
         true
@@ -203,24 +215,45 @@ impl Runs {
     }
 
     /// Stops one run at a user's request. Returns false if that run is not active.
-    pub fn stop_one(&mut self, number: u64, instances: &mut Instances, cx: &mut Context) -> bool {
+    pub fn stop_one(
+        &mut self,
+        number: u64,
+        instances: &mut Instances,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &mut Volumes,
+    ) -> bool {
         if !self.launched.contains_key(&number) {
             return false;
         }
-        self.end(cx.time(), |run| (run.number == number).then_some(RunState::Stopped));
-        self.stop_ended(instances, Stop::Requested, cx);
+        self.end(round.time(), |run| (run.number == number).then_some(RunState::Stopped));
+        self.stop_ended(instances, Stop::Requested, round, cluster, volumes);
         true
     }
 
-    pub fn stop(&mut self, instances: &mut Instances, reason: Stop, cx: &mut Context) {
-        self.end(cx.time(), |_| Some(RunState::Stopped));
-        self.stop_ended(instances, reason, cx);
+    pub fn stop(
+        &mut self,
+        instances: &mut Instances,
+        reason: Stop,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &mut Volumes,
+    ) {
+        self.end(round.time(), |_| Some(RunState::Stopped));
+        self.stop_ended(instances, reason, round, cluster, volumes);
     }
 
     /// Ends the run of a gang whose attempt has succeeded.
-    pub fn succeed(&mut self, number: u64, instances: &mut Instances, cx: &mut Context) {
-        self.end(cx.time(), |run| (run.number == number).then_some(RunState::Succeeded));
-        self.stop_ended(instances, Stop::Retire, cx);
+    pub fn succeed(
+        &mut self,
+        number: u64,
+        instances: &mut Instances,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &mut Volumes,
+    ) {
+        self.end(round.time(), |run| (run.number == number).then_some(RunState::Succeeded));
+        self.stop_ended(instances, Stop::Retire, round, cluster, volumes);
     }
 
     pub fn abandon(&mut self) {
@@ -232,27 +265,26 @@ impl Runs {
     }
 
     /// Stops the instances of the ended runs. They outlast a run that ends during a hold.
-    pub fn stop_ended(&self, instances: &mut Instances, reason: Stop, cx: &mut Context) {
+    pub fn stop_ended(
+        &self,
+        instances: &mut Instances,
+        reason: Stop,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &mut Volumes,
+    ) {
         let Some(last) = self.runs.last() else { return };
         let has_ended = |number| number <= last.number && !self.launched.contains_key(&number);
         for id in instances.ids(|instance| instance.run.is_some_and(has_ended)) {
-            instances.stop(&id, Goal::Decommissioned, reason, cx);
+            instances.stop(&id, Goal::Decommissioned, reason, round, cluster, volumes);
         }
     }
 
-    /// Counts the result of a task, or the failure of a gang's attempt.
-    pub fn record(
-        &mut self,
-        job: &Job,
-        number: u64,
-        succeeded: bool,
-        instances: &mut Instances,
-        cx: &mut Context,
-    ) {
+    /// Counts the end of a task. Call [`end_decided`](Self::end_decided) afterwards.
+    pub fn count(&mut self, number: u64, succeeded: bool) {
         if let Some(run) = self.runs.iter_mut().find(|run| run.number == number) {
             *(if succeeded { &mut run.succeeded } else { &mut run.failed }) += 1;
         }
-        self.end_decided(job, instances, cx);
     }
 
     /// Returns the number of new indexes that may start now.
@@ -281,11 +313,18 @@ impl Runs {
     }
 
     /// Ends the runs that have succeeded or failed.
-    fn end_decided(&mut self, job: &Job, instances: &mut Instances, cx: &mut Context) {
+    pub fn end_decided(
+        &mut self,
+        job: &Job,
+        instances: &mut Instances,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &mut Volumes,
+    ) {
         let active_count = self.launched.len();
-        self.end(cx.time(), |run| outcome(job, run));
+        self.end(round.time(), |run| outcome(job, run));
         if self.launched.len() < active_count {
-            self.stop_ended(instances, Stop::Retire, cx);
+            self.stop_ended(instances, Stop::Retire, round, cluster, volumes);
         }
     }
 

@@ -17,14 +17,15 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 
 use mezzo_apps_model::{App, KillSelection, Timestamp};
-use mezzo_apps_volumes::{InstanceVolumes, VolumeCreation, VolumePhase, VolumeTable};
+use mezzo_apps_volumes::{InstanceVolumes, VolumeCreation, VolumePhase, VolumeTable, Volumes};
 use mezzo_toolkit::{Constraint, Operator, Placement};
 
 use super::instances::Instances;
 use super::slots::{SlotKey, Slots};
 use super::target::{Mark, WorkloadKind};
-use crate::context::Context;
+use crate::cluster::Cluster;
 use crate::instance::Phase;
+use crate::round::Round;
 use crate::{Goal, Instance, InstanceId};
 
 /// The place of an instance's volumes in the order of their app.
@@ -132,7 +133,13 @@ impl StopOrder {
 
 /// Moves the volumes of the app's members ahead of all its other volumes. The members in `leaving`
 /// go behind the other members. Both groups keep their order, so a stop of all changes nothing.
-pub(super) fn put_first(instances: &mut Instances, leaving: &[SlotKey], cx: &mut Context) {
+pub(super) fn put_first(
+    instances: &mut Instances,
+    leaving: &[SlotKey],
+    round: &mut Round,
+    cluster: &mut Cluster,
+    volumes: &Volumes,
+) {
     if instances.target().kind != WorkloadKind::Resident {
         return;
     }
@@ -142,19 +149,25 @@ pub(super) fn put_first(instances: &mut Instances, leaving: &[SlotKey], cx: &mut
         instances.iter().partition(|instance| instance.goal == Goal::Running);
     members.sort_by_key(|member| (leaving.contains(&member.slot()), volume_rank(member)));
 
-    let kept = cx.volumes.left_of(&instances.target().app.id).map(|kept| kept_rank(&kept));
+    let kept = volumes.left_of(&instances.target().app.id).map(|kept| kept_rank(&kept));
     let first_other = others.into_iter().map(volume_rank).chain(kept).min();
     let ranks = members.iter().copied().map(volume_rank).chain(first_other);
     if !ranks.is_sorted_by(|earlier, later| earlier < later) {
         let ids = members.iter().map(|member| member.id.clone()).collect();
-        renumber(instances, ids, cx);
+        renumber(instances, ids, round, cluster, volumes);
     }
 }
 
 /// Keeps a new volume for the slot `key` from getting ahead of a volume that may have data.
-pub(super) fn prepare_new_volume(instances: &mut Instances, key: SlotKey, cx: &mut Context) {
+pub(super) fn prepare_new_volume(
+    instances: &mut Instances,
+    key: SlotKey,
+    round: &mut Round,
+    cluster: &mut Cluster,
+    volumes: &Volumes,
+) {
     let would_fall_behind = |other: &Instance| {
-        other.precedence == 0 && cx.volumes.creation_of(&other.id) == VolumeCreation::Used
+        other.precedence == 0 && volumes.creation_of(&other.id) == VolumeCreation::Used
     };
     if !instances.after(key).any(would_fall_behind) {
         return;
@@ -164,16 +177,22 @@ pub(super) fn prepare_new_volume(instances: &mut Instances, key: SlotKey, cx: &m
     existing.sort_by_key(|instance| volume_rank(instance));
 
     let ids = existing.iter().map(|instance| instance.id.clone()).collect();
-    renumber(instances, ids, cx);
+    renumber(instances, ids, round, cluster, volumes);
 }
 
 /// Puts the volumes of `ids` first, in this order.
-fn renumber(instances: &mut Instances, ids: Vec<InstanceId>, cx: &mut Context) {
-    let kept = cx.volumes.left_of(&instances.target().app.id).map(|own| own.former().precedence);
+fn renumber(
+    instances: &mut Instances,
+    ids: Vec<InstanceId>,
+    round: &mut Round,
+    cluster: &mut Cluster,
+    volumes: &Volumes,
+) {
+    let kept = volumes.left_of(&instances.target().app.id).map(|own| own.former().precedence);
     let highest = instances.iter().map(|instance| instance.precedence).chain(kept).max();
 
     for (id, precedence) in ids.iter().rev().zip(highest.unwrap_or(0) + 1..) {
-        instances.edit(id, cx, |instance| instance.precedence = precedence);
+        instances.edit(id, round, cluster, volumes, |instance| instance.precedence = precedence);
     }
 }
 

@@ -20,9 +20,11 @@ use serde::{Deserialize, Serialize};
 use super::Workload;
 use super::target::Mark;
 use crate::autoscaler::{Autoscaler, Decision};
-use crate::context::Context;
+use crate::cluster::{Cluster, InstanceEngine};
 use crate::instance::Phase;
-use crate::{RequestLoad, Usage};
+use crate::peerings::Peerings;
+use crate::round::Round;
+use crate::{Config, RequestLoad, Usage};
 
 /// Number of decisions that are stored. Each write of the workload's record repeats them.
 const DECISIONS_MAX: usize = 10;
@@ -38,7 +40,7 @@ pub(super) struct Scaling {
 }
 
 impl Scaling {
-    fn set(&mut self, count: u32, reason: &str, cx: &Context) {
+    fn set(&mut self, count: u32, reason: &str, round: &Round) {
         if count == self.count {
             return;
         }
@@ -48,7 +50,7 @@ impl Scaling {
         }
         let reason = reason.to_owned();
         self.decisions.push(ScalingDecision {
-            time: cx.time(),
+            time: round.time(),
             from: self.count,
             to: count,
             reason,
@@ -85,10 +87,10 @@ impl Workload {
     }
 
     /// Carries the number of instances over to `app`, which is about to take effect.
-    pub(super) fn carry_count_over(&mut self, app: &App, is_new: bool, cx: &mut Context) {
+    pub(super) fn carry_count_over(&mut self, app: &App, is_new: bool, round: &mut Round) {
         self.autoscaler = Autoscaler::default();
         if app.may_sleep() || self.can_wake() {
-            cx.changed_endpoints.insert(app.id.clone());
+            round.changed_endpoints.insert(app.id.clone());
         }
         let Some(settings) = app.autoscale() else {
             self.record.scaling = None;
@@ -103,13 +105,13 @@ impl Workload {
         let scaling = self.record.scaling.get_or_insert(Scaling { count, decisions: Vec::new() });
         if count > 0 {
             let reason = format!("the bounds changed to {}-{}", settings.min, settings.max);
-            scaling.set(settings.bounded(count), &reason, cx);
+            scaling.set(settings.bounded(count), &reason, round);
         } else if is_release || !app.may_sleep() {
-            scaling.set(settings.bounded(1), "a deployment needs a running instance", cx);
+            scaling.set(settings.bounded(1), "a deployment needs a running instance", round);
         }
         if (1..scaling.count).contains(&launched) && is_release && !is_starting {
             let reason = "a deployment does not wait for instances that have found no room";
-            scaling.set(settings.bounded(launched), reason, cx);
+            scaling.set(settings.bounded(launched), reason, round);
         }
     }
 
@@ -123,10 +125,10 @@ impl Workload {
         }
     }
 
-    pub fn wake(&mut self, cx: &mut Context) {
+    pub fn wake(&mut self, round: &mut Round, cluster: &mut Cluster) {
         self.autoscaler.restart_idle_time();
-        if self.is_sleeping() && !self.is_frozen(cx) {
-            self.scale_to(1, "a request arrived", cx);
+        if self.is_sleeping() && !self.is_frozen(&round.config, &cluster.engine) {
+            self.scale_to(1, "a request arrived", round, &mut cluster.peerings);
         }
     }
 
@@ -140,9 +142,9 @@ impl Workload {
     }
 
     /// Acts on the latest measurements. Returns true if the number of instances has changed.
-    pub fn autoscale(&mut self, cx: &mut Context) -> bool {
+    pub fn autoscale(&mut self, round: &mut Round, cluster: &mut Cluster) -> bool {
         let Some(settings) = self.awake_autoscale() else { return false };
-        if self.reason_to_hold(cx).is_some() {
+        if self.reason_to_hold(&round.config, &cluster.engine).is_some() {
             self.autoscaler = Autoscaler::default();
             return false;
         }
@@ -155,33 +157,39 @@ impl Workload {
 
         let current = self.desired();
         let routed = self.routed_count();
-        let decision = self.autoscaler.decide(cx.now, &settings, current, routed);
+        let decision = self.autoscaler.decide(round.now, &settings, current, routed);
         let Some(Decision { count, reason }) = decision else { return false };
-        self.scale_to(count, &reason, cx);
+        self.scale_to(count, &reason, round, &mut cluster.peerings);
         true
     }
 
     /// Changes the number of instances, if the app is autoscaled.
-    pub(super) fn scale_to(&mut self, count: u32, reason: &str, cx: &mut Context) {
+    pub(super) fn scale_to(
+        &mut self,
+        count: u32,
+        reason: &str,
+        round: &mut Round,
+        peerings: &mut Peerings,
+    ) {
         let Some(scaling) = &mut self.record.scaling else { return };
         if count == 0 || scaling.count == 0 {
             self.autoscaler = Autoscaler::default();
-            cx.changed_endpoints.insert(self.record.id.clone());
+            round.changed_endpoints.insert(self.record.id.clone());
         }
-        scaling.set(count, reason, cx);
-        self.update_target(cx);
-        self.save(cx);
+        scaling.set(count, reason, round);
+        self.update_target(round, peerings);
+        self.save(&mut round.store);
     }
 
-    fn reason_to_hold(&self, cx: &Context) -> Option<&'static str> {
-        let is_uninformed = !cx.is_subscribed() || self.instances.counts().unconfirmed > 0;
+    fn reason_to_hold(&self, config: &Config, engine: &InstanceEngine) -> Option<&'static str> {
+        let is_uninformed = !engine.is_subscribed() || self.instances.counts().unconfirmed > 0;
         let conditions = &self.releases.conditions;
         // A release that waits for other apps has no instances, so the load is the stable
         // release's.
         let has_begun = conditions.after.is_empty() || self.releases.stable().is_none();
         let is_deploying = has_begun && (self.watch.is_some() || !conditions.is_empty());
         let reasons = [
-            (self.is_frozen(cx), "while launches are off"),
+            (self.is_frozen(config, engine), "while launches are off"),
             (is_deploying && self.replaces_instances(), "during the deployment"),
             // Sleep would hide the failure.
             (
@@ -221,13 +229,18 @@ impl Workload {
         self.instances().filter(|instance| instance.is_routed()).count() as u32
     }
 
-    pub fn autoscale_status(&self, now: Now, cx: &Context) -> Option<AutoscaleStatus> {
+    pub fn autoscale_status(
+        &self,
+        now: Now,
+        config: &Config,
+        engine: &InstanceEngine,
+    ) -> Option<AutoscaleStatus> {
         let settings = self.app().mezzo.autoscale?;
         let Some(Scaling { count, decisions }) = &self.record.scaling else {
             let summary = format!("stopped; resume with `mezzo app scale {} 1`", self.id());
             return Some(AutoscaleStatus { summary, decisions: Vec::new() });
         };
-        let summary = match self.reason_to_hold(cx) {
+        let summary = match self.reason_to_hold(config, engine) {
             Some(reason) => format!("keeps the number of instances {reason}"),
             None if *count == 0 => "the next routed request wakes the app".to_owned(),
             None => self.autoscaler.describe(now, &settings, *count, self.routed_count()),

@@ -9,6 +9,7 @@
 
 use std::time::Duration;
 
+use mezzo_apps_volumes::Volumes;
 use mezzo_instances::Stop;
 use mezzo_toolkit::{Condition, Suspicion};
 use mezzo_types::Now;
@@ -17,8 +18,9 @@ use super::instances::Instances;
 use super::slots::SlotKey;
 use super::target::{Mark, active};
 use super::{Workload, counted};
-use crate::context::Context;
+use crate::cluster::Cluster;
 use crate::instance::Phase;
+use crate::round::Round;
 use crate::timers::Timer;
 use crate::{Goal, Instance, InstanceId};
 
@@ -55,46 +57,73 @@ pub(super) fn is_redundant(instance: &Instance, slot: &[Instance]) -> bool {
 impl Instances {
     /// Lets a spare without an original take the slot, and times the probation of an original that
     /// has returned.
-    pub fn review_spares(&mut self, key: SlotKey, cx: &mut Context) {
+    pub fn review_spares(
+        &mut self,
+        key: SlotKey,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &Volumes,
+    ) {
         let slot = self.slot(key);
         let spares = || active(slot).filter(|instance| instance.is_spare);
         for spare in spares() {
             let timer = Timer::Probation(spare.id.clone());
             if is_redundant(spare, slot) {
-                cx.ensure_timer(timer, PROBATION);
+                round.ensure_timer(timer, PROBATION);
             } else {
-                cx.set_timer(timer, None);
+                round.set_timer(timer, None);
             }
         }
 
         let orphans = spares().filter(|spare| originals(spare, slot).next().is_none());
         if let Some(id) = orphans.max_by_key(|spare| spare.phase()).map(|spare| spare.id.clone()) {
-            self.edit(&id, cx, |instance| instance.is_spare = false);
+            self.edit(&id, round, cluster, volumes, |instance| instance.is_spare = false);
         }
     }
 }
 
 impl Workload {
     /// Records a change in the condition of an instance's agent.
-    pub fn set_condition(&mut self, id: &InstanceId, condition: &Condition, cx: &mut Context) {
-        self.instances.edit(id, cx, |instance| instance.set_condition(condition));
-        self.restart_deadline(cx);
+    pub fn set_condition(
+        &mut self,
+        id: &InstanceId,
+        condition: &Condition,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &Volumes,
+    ) {
+        self.instances
+            .edit(id, round, cluster, volumes, |instance| instance.set_condition(condition));
+        self.restart_deadline(round);
     }
 
     /// Notes that an instance's agent has been silent for [`SPARE_DELAY`].
-    pub fn end_spare_delay(&mut self, id: &InstanceId, cx: &mut Context) {
-        self.instances.edit(id, cx, |instance| instance.is_past_spare_delay = true);
+    pub fn end_spare_delay(
+        &mut self,
+        id: &InstanceId,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &Volumes,
+    ) {
+        self.instances
+            .edit(id, round, cluster, volumes, |instance| instance.is_past_spare_delay = true);
     }
 
     /// Stops a spare whose original has passed its probation.
-    pub fn end_probation(&mut self, id: &InstanceId, cx: &mut Context) {
+    pub fn end_probation(
+        &mut self,
+        id: &InstanceId,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &mut Volumes,
+    ) {
         let Some(spare) = self.instances.get(id).filter(|instance| instance.is_spare) else {
             return;
         };
-        if self.is_frozen(cx) {
-            self.instances.review_spares(spare.slot(), cx);
+        if self.is_frozen(&round.config, &cluster.engine) {
+            self.instances.review_spares(spare.slot(), round, cluster, volumes);
         } else {
-            self.instances.stop(id, Goal::Running, Stop::Retire, cx);
+            self.instances.stop(id, Goal::Running, Stop::Retire, round, cluster, volumes);
         }
     }
 

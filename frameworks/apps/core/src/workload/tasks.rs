@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use mezzo_apps_model::VolumeKey;
-use mezzo_apps_volumes::VolumeCreation;
+use mezzo_apps_volumes::{VolumeCreation, Volumes};
 use mezzo_instances::Stop;
 use mezzo_proto::v1::task_status::Reason;
 use mezzo_proto::v1::{TaskState, TaskStatus};
@@ -12,14 +12,17 @@ use mezzo_toolkit::AgentProfile;
 
 use super::delays::DelayChange;
 use super::failures::is_failed_start;
+use super::gang_attempt::stop_ranks;
 use super::instances::{ask_master, is_agent_lost};
 use super::target::{RolloutStage, WorkloadKind};
 use super::{RunNews, Workload, gang_attempt, resize, rollout, scale_order};
 use crate::chronicle::failures::report_crash;
 use crate::chronicle::stops::report_forced_stop;
-use crate::context::Context;
+use crate::cluster::Cluster;
 use crate::instance::{Phase, creation_after, message_of};
+use crate::last_restore::LastRestore;
 use crate::plan::CarriedService;
+use crate::round::Round;
 use crate::{Error, Event, Goal, Instance, InstanceId, Irreplaceable, retired_reservations};
 
 /// The master's answer to the COMMIT of a gang.
@@ -32,25 +35,37 @@ pub(crate) enum CommitAnswer {
 }
 
 impl Workload {
-    pub fn restore_instance(&mut self, instance: Instance, cx: &mut Context) {
-        self.instances.restore(instance, cx);
+    pub fn restore_instance(
+        &mut self,
+        instance: Instance,
+        cluster: &mut Cluster,
+        volumes: &mut Volumes,
+    ) {
+        self.instances.restore(instance, cluster, volumes);
     }
 
     /// Reacts to the start or end of a subscription.
-    pub fn reconcile(&mut self, cx: &mut Context) {
-        self.instances.reconcile(cx);
-        self.restart_deadline(cx);
+    pub fn reconcile(&mut self, round: &mut Round, cluster: &mut Cluster, volumes: &Volumes) {
+        self.instances.reconcile(round, cluster, volumes);
+        self.restart_deadline(round);
     }
 
     /// Applies a status. Returns false if the status is not about the instance's live task.
-    pub fn update(&mut self, id: &InstanceId, status: &TaskStatus, cx: &mut Context) -> bool {
+    pub fn update(
+        &mut self,
+        id: &InstanceId,
+        status: &TaskStatus,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &mut Volumes,
+    ) -> bool {
         let is_latest = |instance: &&Instance| {
             instance.task_ids().iter().any(|id| *id == *status.task_id.value)
         };
         let Some(instance) = self.instances.get(id).filter(is_latest) else { return false };
         if instance.is_idle() {
             if is_agent_lost(status.state()) {
-                self.agent_lost(id, cx);
+                self.agent_lost(id, round, cluster, volumes);
             }
             return false;
         }
@@ -59,37 +74,39 @@ impl Workload {
             && !instance.task.stopping
             && !instance.task.predates_mounts
         {
-            cx.volumes.note_use(&instance.app, instance.index);
+            volumes.note_use(&instance.app, instance.index);
         }
         if status.state() == TaskState::TaskRunning {
-            note_task(instance, cx);
+            note_task(instance, &cluster.last_restore, volumes);
         }
 
         if let Some(attempt) = &mut self.record.attempt {
-            attempt.note_progress(status, cx.now);
+            attempt.note_progress(status, round.now);
         }
-        report_forced_stop(instance, status, cx);
+        report_forced_stop(instance, status, round);
         let has_other_image = instance.has_other_image(status);
 
         // Clients of `/v2/events` expect each state that Marathon reports.
         if let Some(starting) = instance.omitted_starting(status) {
-            self.instances.update(id, &starting, cx);
+            self.instances.update(id, &starting, round, cluster, volumes);
         }
 
         if let Some(size) = &status.size {
-            resize::observe(&mut self.instances, id, size, cx);
+            resize::observe(&mut self.instances, id, size, round, cluster, volumes);
         }
         // Another task has decided the digest while this task's agent was silent.
         if has_other_image {
-            self.instances.stop(id, Goal::Running, Stop::Failed, cx);
+            self.instances.stop(id, Goal::Running, Stop::Failed, round, cluster, volumes);
         }
-        let Some(instance) = self.instances.update(id, status, cx) else { return true };
+        let Some(instance) = self.instances.update(id, status, round, cluster, volumes) else {
+            return true;
+        };
 
         if has_never_started(&instance, status) {
             self.releases.watched.remove(&status.task_id.value);
             let has_news = self.releases.watched.take_news();
             if self.releases.note_failed_launch(&instance.app) || has_news {
-                self.review_stand_in(cx);
+                self.review_stand_in(round, &mut cluster.peerings);
             }
         }
 
@@ -101,13 +118,17 @@ impl Workload {
             && healthy == Some(false)
             && !instance.task.stopping;
         if is_unhealthy {
-            cx.emit(Event::UnhealthyKill { instance: instance.clone(), reason: message.clone() });
+            round
+                .emit(Event::UnhealthyKill { instance: instance.clone(), reason: message.clone() });
         }
 
         self.record.failures.note_end(status);
         if let Some(attempt) = &mut self.record.attempt {
-            attempt.note_end(&instance, status, &mut self.record.runs, &mut self.instances, cx);
-            self.save(cx);
+            let runs = &mut self.record.runs;
+            if attempt.note_end(&instance, status, runs, &cluster.engine) {
+                runs.succeed(attempt.run, &mut self.instances, round, cluster, volumes);
+            }
+            self.save(&mut round.store);
         }
         if instance.has_completed() {
             self.has_new_completion = true;
@@ -117,16 +138,16 @@ impl Workload {
         // A machine that shuts down ends its processes, which must not use up their restarts. The
         // same holds if the agent finds a container gone, and knows of no exit.
         let is_machine_fault = status.reason() == Reason::ExecutorTerminated
-            || cx.engine.conditions().get(&instance.agent.id).shutting_down;
+            || cluster.engine.conditions().get(&instance.agent.id).shutting_down;
         let is_excused =
             is_machine_fault && instance.app.counts_only_exits() && instance.run.is_none();
         match (status.reason(), status.state()) {
             (reason, _) if reason == Reason::AgentDraining || is_excused => {
-                self.instances.change_delays(DelayChange::Reset(instance.slot()), cx);
+                self.instances.change_delays(DelayChange::Reset(instance.slot()), round.now);
             }
             // An eviction says nothing about the app, so the replacement gets the whole time to
             // become ready.
-            (Reason::ContainerPreempted, _) => self.restart_deadline(cx),
+            (Reason::ContainerPreempted, _) => self.restart_deadline(round),
             // The master had rescinded the offer, so the task never existed.
             (Reason::InvalidOffers, _) => {}
             // An answer to RECONCILE lacks the cause, and can overtake the update that reports an
@@ -135,13 +156,20 @@ impl Workload {
             // The agent's message names the task's field, which the user has not written.
             (Reason::MaxCompletionTimeReached, _) => {
                 let cause = "the task ran longer than the job's timeout".to_owned();
-                self.task_ended(&instance, cause, is_unhealthy, cx);
+                self.task_ended(&instance, cause, is_unhealthy, round, cluster, volumes);
             }
             _ => {
                 // After failed health checks, the last status names only the signal.
                 let health = &instance.task.health;
                 let cause = if is_unhealthy { health.last_failure_cause.clone() } else { None };
-                self.task_ended(&instance, cause.unwrap_or(message), is_unhealthy, cx);
+                self.task_ended(
+                    &instance,
+                    cause.unwrap_or(message),
+                    is_unhealthy,
+                    round,
+                    cluster,
+                    volumes,
+                );
             }
         }
         true
@@ -149,7 +177,14 @@ impl Workload {
 
     /// Applies the answer to the COMMIT that has launched the instance `first`. The master reports
     /// no task of a failed COMMIT, so the ranks get the statuses that a failed ACCEPT causes.
-    pub fn commit_answered(&mut self, first: &InstanceId, answer: CommitAnswer, cx: &mut Context) {
+    pub fn commit_answered(
+        &mut self,
+        first: &InstanceId,
+        answer: CommitAnswer,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &mut Volumes,
+    ) {
         // The master also refuses the calls of a subscription that has ended.
         if !self.instances.get(first).is_some_and(|rank| rank.confirmed) {
             return;
@@ -178,61 +213,68 @@ impl Workload {
                 message: Some(message.clone()),
                 ..TaskStatus::default()
             };
-            self.update(&id, &status, cx);
+            self.update(&id, &status, round, cluster, volumes);
         }
     }
 
     /// Ends the current phase of an instance.
-    pub fn handle_instance_timer(&mut self, id: &InstanceId, cx: &mut Context) {
+    pub fn handle_instance_timer(
+        &mut self,
+        id: &InstanceId,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &mut Volumes,
+    ) {
         let Some(instance) = self.instances.get(id).cloned() else { return };
         let staged = match &mut self.record.attempt {
-            Some(attempt) => attempt.stalled_for(cx.now),
-            None => cx.time().since(instance.task.staged_at),
+            Some(attempt) => attempt.stalled_for(round.now),
+            None => round.time().since(instance.task.staged_at),
         };
 
         match instance.phase() {
             // A place expires in a hold too, because it blocks other apps.
             Phase::Idle if !instance.is_resident() => {
                 self.search.lost = Some(instance.slot());
-                self.instances.edit(id, cx, |instance| instance.place = None);
+                self.instances.edit(id, round, cluster, volumes, |instance| instance.place = None);
             }
-            phase if phase != Phase::Stopping && cx.engine.holds.contains(self.id()) => {}
+            phase if phase != Phase::Stopping && cluster.engine.holds.contains(self.id()) => {}
             Phase::Idle => {
-                if cx.volumes.give_up(id) {
-                    self.instances.forget(id, cx);
+                if volumes.give_up(id) {
+                    self.instances.forget(id, round, cluster);
                 }
             }
             Phase::Unreachable => {
-                self.instances.edit(id, cx, |instance| instance.task.inactive = true);
+                self.instances
+                    .edit(id, round, cluster, volumes, |instance| instance.task.inactive = true);
             }
-            Phase::Inactive => self.give_up(id, cx),
+            Phase::Inactive => self.give_up(id, round, cluster, volumes),
             Phase::Stopping => {
                 let reason =
                     if instance.task.is_stop_requested { Stop::Requested } else { Stop::Decided };
                 for task in instance.task_ids() {
-                    cx.engine.kill(&id.app, task, reason);
+                    cluster.engine.kill(&id.app, task, reason);
                 }
             }
-            Phase::Staging if staged < cx.config.launch_timeout => {
-                ask_master(&instance, cx);
-                self.instances.set_timer(&instance, cx);
+            Phase::Staging if staged < round.config.launch_timeout => {
+                ask_master(&instance, round.now, &mut cluster.engine);
+                self.instances.set_timer(&instance, round, cluster, volumes);
             }
             Phase::Staging => {
                 let late = gang_attempt::awaited_rank(&instance, &self.instances);
                 let late = late.cloned().unwrap_or(instance);
-                self.instances.stop(&late.id, Goal::Running, Stop::Failed, cx);
+                self.instances.stop(&late.id, Goal::Running, Stop::Failed, round, cluster, volumes);
                 let seconds = staged.as_secs();
                 let message = if gang_attempt::is_pulling(&late) {
                     format!("the pull of its image has not advanced for {seconds} s")
                 } else {
                     format!("the task did not start within {seconds} s")
                 };
-                self.task_ended(&late, message, true, cx);
+                self.task_ended(&late, message, true, round, cluster, volumes);
             }
             Phase::Ready => {
                 let check = self.record.response_check.as_mut();
                 if !check.is_some_and(|check| check.delays(&instance, &self.instances)) {
-                    self.instances.make_available(id, cx);
+                    self.instances.make_available(id, round, cluster, volumes);
                 }
             }
             Phase::Suspect | Phase::NotReady | Phase::Available => {}
@@ -246,12 +288,14 @@ impl Workload {
         instance: &Instance,
         message: String,
         is_unresponsive: bool,
-        cx: &mut Context,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &mut Volumes,
     ) {
         use TaskState::{TaskDropped, TaskError, TaskFailed, TaskFinished, TaskGone, TaskKilled};
 
         // A task that is missing after a restore has not failed.
-        let is_held = cx.engine.holds.contains(self.id());
+        let is_held = cluster.engine.holds.contains(self.id());
         if instance.task.stopping || (is_held && instance.task.state != TaskFinished) {
             return;
         }
@@ -263,36 +307,36 @@ impl Workload {
         let succeeded = instance.run.is_some() && state == TaskFinished;
 
         if succeeded {
-            self.instances.forget(&instance.id, cx);
+            self.instances.forget(&instance.id, round, cluster);
             self.has_new_completion = true;
         } else if state != TaskKilled || is_unresponsive || instance.run.is_some() {
             let target = self.instances.target();
             let is_current = target.is_current(instance);
             let is_relaunched =
                 is_current || target.stage != RolloutStage::Rolling || target.is_stand_in(instance);
-            self.record.failures.set_last(instance, message, cx.time());
+            self.record.failures.set_last(instance, message, round.time());
 
             // The failures of an old version must not delay the version that repairs it.
             if !is_relaunched {
-                self.instances.change_delays(DelayChange::Reset(instance.slot()), cx);
+                self.instances.change_delays(DelayChange::Reset(instance.slot()), round.now);
             } else if matches!(
                 state,
                 TaskFailed | TaskFinished | TaskError | TaskDropped | TaskGone
             ) {
-                self.instances.change_delays(DelayChange::Start(instance), cx);
+                self.instances.change_delays(DelayChange::Start(instance), round.now);
             }
             if is_own_fault && is_current {
-                self.record.failures.blame(instance, cx.time());
+                self.record.failures.blame(instance, round.time());
             }
-            if is_own_fault && is_relaunched && is_failed_start(&instance.task, cx.time()) {
-                self.failed_starts.record(&instance.agent.id, cx.now);
+            if is_own_fault && is_relaunched && is_failed_start(&instance.task, round.time()) {
+                self.failed_starts.record(&instance.agent.id, round.now);
             }
 
             // The crashes of a release on trial are reported when they exceed its limit.
             let is_on_trial =
                 is_current && !self.releases.is_proven() && app.mezzo.max_failures.is_some();
             if is_own_fault && is_relaunched && !is_on_trial && instance.run.is_none() {
-                report_crash(self, instance.index, cx);
+                report_crash(self, instance.index, round);
             }
         } else {
             return;
@@ -304,31 +348,46 @@ impl Workload {
             && (is_own_fault || instance.task.started_at.is_some())
         {
             if job.gang.is_none() {
-                self.record.runs.record(job, run, succeeded, &mut self.instances, cx);
+                self.record.runs.count(run, succeeded);
+                self.record.runs.end_decided(job, &mut self.instances, round, cluster, volumes);
             } else if !succeeded && let Some(attempt) = &mut self.record.attempt {
                 let cause = self.record.failures.last().map_or("", |last| &last.message);
-                attempt.fail(instance, cause, &mut self.record.runs, &mut self.instances, cx);
+                attempt.fail(instance, cause, &mut self.record.runs);
+                stop_ranks(&mut self.instances, round, cluster, volumes);
             }
         }
-        self.save(cx);
+        self.save(&mut round.store);
     }
 
     /// Stops waiting for offers from the instance's agent, unless the agent has the instance's
     /// volumes.
-    pub fn agent_lost(&mut self, id: &InstanceId, cx: &mut Context) {
+    pub fn agent_lost(
+        &mut self,
+        id: &InstanceId,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &mut Volumes,
+    ) {
         if let Some(instance) =
             self.instances.get(id).filter(|instance| instance.is_idle()).cloned()
         {
-            self.instances.dispose(&instance, true, cx);
+            self.instances.dispose(&instance, true, round, cluster, volumes);
         }
     }
 
     /// Stops an instance, which is then replaced.
-    pub fn kill(&mut self, id: &InstanceId, wipe: bool, cx: &mut Context) {
+    pub fn kill(
+        &mut self,
+        id: &InstanceId,
+        wipe: bool,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &mut Volumes,
+    ) {
         if wipe && self.kind() == WorkloadKind::Resident {
-            self.instances.wipe(id, cx);
+            self.instances.wipe(id, round, cluster, volumes);
         } else {
-            self.instances.stop(id, Goal::Running, Stop::Requested, cx);
+            self.instances.stop(id, Goal::Running, Stop::Requested, round, cluster, volumes);
         }
     }
 
@@ -348,29 +407,42 @@ impl Workload {
 
     /// Stops a [`replaceable`](Self::replaceable) instance, whose volumes have lost their names.
     /// Its index gets new volumes.
-    pub fn replace(&mut self, instance: &Instance, cx: &mut Context) {
-        self.instances.stop(&instance.id, Goal::Replaced, Stop::Requested, cx);
+    pub fn replace(
+        &mut self,
+        instance: &Instance,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &mut Volumes,
+    ) {
+        self.instances.stop(&instance.id, Goal::Replaced, Stop::Requested, round, cluster, volumes);
         self.record.replacements.insert(instance.index);
 
         // The old data may have caused the failures, and has ruled out the offers of other agents.
-        self.reset_failures(cx);
-        cx.wakeups.add_role(&self.app().role);
+        self.reset_failures(round);
+        round.wakeups.add_role(&self.app().role);
     }
 
     /// Gives an index the persistent volumes of `new`, which have no instance. The instance `old`
     /// stops. Without such an instance, the volumes wait until the app is scaled up.
-    pub fn switch_volumes(&mut self, old: Option<&InstanceId>, new: &InstanceId, cx: &mut Context) {
-        let Some(volumes) = cx.volumes.left_by(new) else { return };
+    pub fn switch_volumes(
+        &mut self,
+        old: Option<&InstanceId>,
+        new: &InstanceId,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &mut Volumes,
+    ) {
+        let Some(left) = volumes.left_by(new) else { return };
         let old = old.and_then(|id| self.instances.get(id)).cloned();
         let app = old.as_ref().map_or(self.app(), |old| &old.app);
-        let mut instance = Instance::returning_to(&volumes, app);
+        let mut instance = Instance::returning_to(&left, app);
         instance.goal = old.as_ref().map_or(Goal::Stopped, |old| old.goal);
 
         if let Some(old) = old {
             instance.precedence = old.precedence;
-            self.instances.stop(&old.id, Goal::Replaced, Stop::Requested, cx);
+            self.instances.stop(&old.id, Goal::Replaced, Stop::Requested, round, cluster, volumes);
         }
-        self.instances.launch(instance, cx);
+        self.instances.launch(instance, round, cluster, volumes);
     }
 
     /// Gives an index the persistent volumes that a user has chosen, and stops the instances whose
@@ -379,22 +451,24 @@ impl Workload {
         &mut self,
         chosen: &InstanceId,
         losers: &BTreeSet<InstanceId>,
-        cx: &mut Context,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &mut Volumes,
     ) {
         let others = Vec::from_iter(losers.iter().filter_map(|id| self.instance(id)).cloned());
-        let fits = cx.volumes.left_by(chosen).is_some_and(|volumes| volumes.fits(self.app()));
+        let fits = volumes.left_by(chosen).is_some_and(|left| left.fits(self.app()));
         if fits && !self.is_removed() {
             let member = others.iter().find(|other| other.goal <= Goal::Stopped);
-            self.switch_volumes(member.map(|member| &member.id), chosen, cx);
+            self.switch_volumes(member.map(|member| &member.id), chosen, round, cluster, volumes);
         }
         for Instance { id, app, .. } in others {
-            self.instances.stop(&id, Goal::Replaced, Stop::Requested, cx);
-            retired_reservations::add(id, app.role.clone(), cx);
+            self.instances.stop(&id, Goal::Replaced, Stop::Requested, round, cluster, volumes);
+            retired_reservations::add(id, app.role.clone(), &mut round.store, cluster);
         }
 
         // The former data may have caused the failures, and the conflict has ruled out all offers.
-        self.reset_failures(cx);
-        cx.wakeups.add_role(&self.app().role);
+        self.reset_failures(round);
+        round.wakeups.add_role(&self.app().role);
     }
 
     /// Stops the tasks that mount `keys`, because a user has given these names to other volumes,
@@ -403,34 +477,42 @@ impl Workload {
         &mut self,
         keys: &BTreeSet<VolumeKey>,
         home: Option<&AgentProfile>,
-        cx: &mut Context,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &mut Volumes,
     ) {
         let mounts_any =
             |old: &&Instance| !old.is_idle() && !old.app.volume_keys(old.index).is_disjoint(keys);
         let leaving = Vec::from_iter(self.instances().filter(mounts_any).cloned());
         if !leaving.is_empty() && self.kind() == WorkloadKind::Job {
-            self.record.runs.stop(&mut self.instances, Stop::Requested, cx);
+            self.record.runs.stop(&mut self.instances, Stop::Requested, round, cluster, volumes);
         }
 
         for old in leaving {
             // A task that may write to the chosen volume must never be given up.
             let is_at_home = home.is_some_and(|home| home.id == old.agent.id);
             let goal = if is_at_home { Goal::Running } else { Goal::Replaced };
-            self.instances.stop(&old.id, goal, Stop::Requested, cx);
+            self.instances.stop(&old.id, goal, Stop::Requested, round, cluster, volumes);
         }
-        self.reset_failures(cx);
+        self.reset_failures(round);
     }
 
     /// Lets the releases and instances of a service from Mezzo 0.2 mount the volumes of the
     /// project. The tasks keep running.
-    pub fn carry_over(&mut self, service: &CarriedService, cx: &mut Context) {
+    pub fn carry_over(
+        &mut self,
+        service: &CarriedService,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &mut Volumes,
+    ) {
         for app in self.releases.launchable_mut() {
             *app = Arc::new(app.carried_over(&service.successors));
         }
 
         let mut instances = Vec::from_iter(self.instances().cloned());
         for instance in &mut instances {
-            self.instances.forget(&instance.id, cx);
+            self.instances.forget(&instance.id, round, cluster);
             if instance.app.predates_mounts() {
                 instance.app = Arc::new(instance.app.carried_over(&service.successors));
                 instance.task.predates_mounts = instance.app.has_mounts();
@@ -440,35 +522,46 @@ impl Workload {
             }
         }
 
-        self.update_target(cx);
+        self.update_target(round, &mut cluster.peerings);
         instances.retain(|instance| instance.goal == Goal::Running || !instance.is_idle());
         for instance in instances {
-            self.instances.launch(instance, cx);
+            self.instances.launch(instance, round, cluster, volumes);
         }
     }
 
-    pub(super) fn end_replacements(&mut self, cx: &mut Context) {
+    pub(super) fn end_replacements(
+        &mut self,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &Volumes,
+    ) {
         let missing = self.capacity().missing_slots(&self.instances);
-        if self.record.replacements.remove_ended(&self.instances, missing, &cx.volumes) {
+        if self.record.replacements.remove_ended(&self.instances, missing, volumes) {
             // A new volume comes last, but must be ahead of the unused volumes.
-            scale_order::put_first(&mut self.instances, &[], cx);
-            self.save(cx);
+            scale_order::put_first(&mut self.instances, &[], round, cluster, volumes);
+            self.save(&mut round.store);
         }
     }
 
     /// Stops instances and gives up their indexes. If another instance of such an index is ready,
     /// the app gives up its least healthy index instead.
-    pub fn retire(&mut self, ids: &[&InstanceId], cx: &mut Context) {
+    pub fn retire(
+        &mut self,
+        ids: &[&InstanceId],
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &mut Volumes,
+    ) {
         let known = ids.iter().filter_map(|id| self.instance(id));
         let leaving = Vec::from_iter(known.map(Instance::slot));
-        scale_order::put_first(&mut self.instances, &leaving, cx);
+        scale_order::put_first(&mut self.instances, &leaving, round, cluster, volumes);
 
         for &id in ids {
             let Some(key) = self.instances.get(id).map(Instance::slot) else { continue };
             if self.instances.slot(key).iter().any(|other| other.id != *id && other.is_ready()) {
-                self.instances.stop(id, Goal::Stopped, Stop::Requested, cx);
+                self.instances.stop(id, Goal::Stopped, Stop::Requested, round, cluster, volumes);
             } else {
-                rollout::retire(&mut self.instances, key, Stop::Requested, cx);
+                rollout::retire(&mut self.instances, key, Stop::Requested, round, cluster, volumes);
             }
         }
     }
@@ -476,36 +569,47 @@ impl Workload {
     pub fn start_run(
         &mut self,
         variables: BTreeMap<String, String>,
-        cx: &mut Context,
+        round: &mut Round,
     ) -> Result<(), Error> {
         self.require_job()?;
         self.app().check_run_variables(&variables)?;
-        if !self.record.runs.start_with(cx.time(), variables) {
+        if !self.record.runs.start_with(round.time(), variables) {
             return Err(Error::TooManyRuns(self.id().clone()));
         }
 
         // The launch delay belongs to the run ahead.
         if self.queued_runs().next().is_some() {
-            self.save(cx);
+            self.save(&mut round.store);
         } else {
-            self.reset_failures(cx);
+            self.reset_failures(round);
         }
         Ok(())
     }
 
-    pub fn stop_run(&mut self, number: u64, cx: &mut Context) -> Result<(), Error> {
+    pub fn stop_run(
+        &mut self,
+        number: u64,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &mut Volumes,
+    ) -> Result<(), Error> {
         self.require_job()?;
-        if !self.record.runs.stop_one(number, &mut self.instances, cx) {
+        if !self.record.runs.stop_one(number, &mut self.instances, round, cluster, volumes) {
             return Err(Error::InactiveRun(self.id().clone(), number));
         }
-        self.save(cx);
+        self.save(&mut round.store);
         Ok(())
     }
 
-    pub fn stop_runs(&mut self, cx: &mut Context) -> Result<(), Error> {
+    pub fn stop_runs(
+        &mut self,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &mut Volumes,
+    ) -> Result<(), Error> {
         self.require_job()?;
-        self.record.runs.stop(&mut self.instances, Stop::Requested, cx);
-        self.save(cx);
+        self.record.runs.stop(&mut self.instances, Stop::Requested, round, cluster, volumes);
+        self.save(&mut round.store);
         Ok(())
     }
 
@@ -520,9 +624,9 @@ impl Workload {
 }
 
 /// Notes that the volumes of a running or newly launched task are current.
-pub(super) fn note_task(instance: &Instance, cx: &mut Context) {
+pub(super) fn note_task(instance: &Instance, last_restore: &LastRestore, volumes: &mut Volumes) {
     let Instance { id, app, index, agent, .. } = instance;
-    cx.volumes.note_task(id, (app, *index), &agent.id, cx.last_restore.open_since());
+    volumes.note_task(id, (app, *index), &agent.id, last_restore.open_since());
 }
 
 /// Returns whether the last status of an instance proves that it has started no process.

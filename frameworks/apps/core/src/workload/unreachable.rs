@@ -12,14 +12,16 @@
 
 use std::time::Duration;
 
+use mezzo_apps_volumes::Volumes;
 use mezzo_instances::Stop;
 use mezzo_instances::deliberate_bug::{Bug, is_on};
 
 use super::Workload;
 use super::instances::Instances;
 use super::target::{Mark, WorkloadKind, active};
-use crate::context::Context;
+use crate::cluster::Cluster;
 use crate::instance::Phase;
+use crate::round::Round;
 use crate::{Instance, InstanceId};
 
 /// Time for which an instance without a replacement is retained. A kill would gain nothing, so the
@@ -49,22 +51,42 @@ impl Instances {
 impl Workload {
     /// Delays the replacement of a retained instance, because its agent is probably about to
     /// return.
-    pub fn await_return(&mut self, id: &InstanceId, cx: &mut Context) {
+    pub fn await_return(
+        &mut self,
+        id: &InstanceId,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &Volumes,
+    ) {
         let Some(instance) = self.instances.get(id) else { return };
         let is_replaced = active(self.instances.slot(instance.slot())).next().is_some();
         if instance.is_retained() && !is_replaced && self.kind() != WorkloadKind::PerAgent {
-            self.instances.edit(id, cx, |instance| instance.task.inactive = false);
-            self.restart_deadline(cx);
+            self.instances
+                .edit(id, round, cluster, volumes, |instance| instance.task.inactive = false);
+            self.restart_deadline(round);
         }
     }
 
     /// Stops waiting for an unreachable instance, and counts that as a failure of its task.
-    pub(super) fn give_up(&mut self, id: &InstanceId, cx: &mut Context) {
-        if cx.engine.check_stop(&id.app, Stop::Failed).is_ok()
+    pub(super) fn give_up(
+        &mut self,
+        id: &InstanceId,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &mut Volumes,
+    ) {
+        if cluster.engine.check_stop(&id.app, Stop::Failed).is_ok()
             && !is_on(Bug::AwaitsLostTasks)
-            && let Some(instance) = self.instances.expunge(id, cx)
+            && let Some(instance) = self.instances.expunge(id, round, cluster, volumes)
         {
-            self.task_ended(&instance, "the agent is unreachable".to_owned(), false, cx);
+            self.task_ended(
+                &instance,
+                "the agent is unreachable".to_owned(),
+                false,
+                round,
+                cluster,
+                volumes,
+            );
         }
     }
 

@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Claim, RouteError};
 use crate::catalog::usage::DIVIDED_PORTS_MIN;
-use crate::context::Context;
+use crate::round::Round;
 use crate::store::{Snapshot, Table};
 use crate::tenant;
 use crate::timers::Timer;
@@ -86,9 +86,9 @@ impl Ledger {
         }
     }
 
-    pub fn restore(&mut self, snapshot: &mut Snapshot, cx: &mut Context) {
+    pub fn restore(&mut self, snapshot: &mut Snapshot, round: &mut Round) {
         for ownership in snapshot.read(Table::Claims) {
-            self.insert(ownership, cx);
+            self.insert(ownership, round);
         }
     }
 
@@ -134,7 +134,7 @@ impl Ledger {
         claim: &Claim,
         users: &[&App],
         may_return: impl Fn(&str) -> bool,
-        cx: &mut Context,
+        round: &mut Round,
     ) {
         let former =
             self.owners(claim).filter(|owner| users.iter().all(|app| app.role != owner.role));
@@ -145,43 +145,43 @@ impl Ledger {
             let was_unpublished = owner.expires_at.is_none() && self.is_closed_port(claim);
 
             if is_lost || was_unpublished || !may_return(&owner.role) {
-                self.remove(claim, &owner.role, cx);
+                self.remove(claim, &owner.role, round);
             } else if owner.expires_at.is_none() {
-                let expires_at = Some(cx.time().plus(CLAIM_RETENTION));
-                self.put(Ownership { expires_at, ..owner }, cx);
+                let expires_at = Some(round.time().plus(CLAIM_RETENTION));
+                self.put(Ownership { expires_at, ..owner }, round);
             }
         }
 
         for app in users {
             let role = app.role.clone();
             let tenant = tenant::of_app(&app.id);
-            self.put(Ownership { claim: claim.clone(), role, tenant, expires_at: None }, cx);
+            self.put(Ownership { claim: claim.clone(), role, tenant, expires_at: None }, round);
         }
     }
 
     /// Ends the ownership of a role that has no route for `claim`.
-    pub fn remove(&mut self, claim: &Claim, role: &str, cx: &mut Context) {
+    pub fn remove(&mut self, claim: &Claim, role: &str, round: &mut Round) {
         let Some(owner) = self.entries.remove(&(claim.clone(), role.to_owned())) else { return };
-        cx.store.delete(Table::Claims, owner.record_name());
-        cx.set_timer(owner.timer(), None);
+        round.store.delete(Table::Claims, owner.record_name());
+        round.set_timer(owner.timer(), None);
         if let Some(shares) = self.shares_mut(claim) {
             shares.release(&team_of(role), 1);
         }
     }
 
-    fn put(&mut self, owner: Ownership, cx: &mut Context) {
+    fn put(&mut self, owner: Ownership, round: &mut Round) {
         if self.owners(&owner.claim).all(|stored| *stored != owner) {
-            cx.store.put(Table::Claims, owner.record_name(), &owner);
-            self.insert(owner, cx);
+            round.store.put(Table::Claims, owner.record_name(), &owner);
+            self.insert(owner, round);
         }
     }
 
-    fn insert(&mut self, owner: Ownership, cx: &mut Context) {
-        cx.store.assign(Table::Claims, owner.record_name(), owner.tenant.clone());
+    fn insert(&mut self, owner: Ownership, round: &mut Round) {
+        round.store.assign(Table::Claims, owner.record_name(), owner.tenant.clone());
 
         // Timers are monotonic, so a jump of the leader's wall clock frees nothing.
-        let remaining = owner.expires_at.map(|end| end.since(cx.time()).min(CLAIM_RETENTION));
-        cx.set_timer(owner.timer(), remaining);
+        let remaining = owner.expires_at.map(|end| end.since(round.time()).min(CLAIM_RETENTION));
+        round.set_timer(owner.timer(), remaining);
 
         let key = (owner.claim.clone(), owner.role.clone());
         if !self.entries.contains_key(&key)

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use mezzo_apps_model::{App, PathId, Route, RouteKey, RouteProtocol, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use crate::context::Context;
+use crate::round::Round;
 use crate::store::{Snapshot, Store, Table};
 
 /// The switching routes of one version of an app.
@@ -104,10 +104,10 @@ impl Switches {
     }
 
     /// Replaces the certificates that all routers have, and ends the switches of their hosts.
-    pub fn set_certificates(&mut self, expiries: BTreeMap<String, Timestamp>, cx: &mut Context) {
+    pub fn set_certificates(&mut self, expiries: BTreeMap<String, Timestamp>, round: &mut Round) {
         self.certificates = expiries;
 
-        let now = cx.time();
+        let now = round.time();
         let is_complete = |route: &RouteKey| match route {
             RouteKey::Http { host, .. } => self.has_certificate(now, host),
             RouteKey::Tls { .. } | RouteKey::Tcp { .. } => true,
@@ -121,8 +121,8 @@ impl Switches {
         }
 
         for Switch { app, version, routes } in changed {
-            self.set(&app, Some(version), routes, &mut cx.store);
-            cx.changed_endpoints.insert(app);
+            self.set(&app, Some(version), routes, &mut round.store);
+            round.changed_endpoints.insert(app);
         }
     }
 

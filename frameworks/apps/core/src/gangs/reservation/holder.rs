@@ -10,7 +10,7 @@ use mezzo_toolkit::{Demand, Mismatch, OfferPool};
 use mezzo_types::{AgentId, Now, Quantities, ResourceName, role_and_ancestors};
 
 use crate::OfferStatistics;
-use crate::context::Context;
+use crate::agents::Agents;
 use crate::offer::Offer;
 use crate::quota::{Quotas, Shortage, quantities_of};
 use crate::trial::Places;
@@ -109,9 +109,9 @@ impl Holder {
     }
 
     /// Returns the jobs that have tasks on the agents whose places are not complete.
-    pub fn awaited_jobs(&self, workloads: &Workloads, cx: &Context) -> BTreeSet<PathId> {
+    pub fn awaited_jobs(&self, workloads: &Workloads, agents: &Agents) -> BTreeSet<PathId> {
         let open = self.places.keys().filter(|agent| !self.lacking(agent).is_empty());
-        let apps = open.flat_map(|agent| cx.agents.instances(agent)).map(|instance| instance.app);
+        let apps = open.flat_map(|agent| agents.instances(agent)).map(|instance| instance.app);
         let is_job =
             |id: &PathId| workloads.get(id).is_some_and(|own| own.app().mezzo.job.is_some());
         apps.filter(is_job).collect()

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use mezzo_types::AgentId;
 
 use crate::Listing;
-use crate::context::Context;
-use crate::store::{Snapshot, Table};
+use crate::cluster::InstanceEngine;
+use crate::store::{Snapshot, Store, Table};
 use crate::trial::role_of_gang;
 
 /// The agents by role. A role gets offers while it has a site, so that a reservation is freed
@@ -17,10 +17,10 @@ pub(super) struct Sites {
 }
 
 impl Sites {
-    pub fn restore(snapshot: &mut Snapshot, cx: &mut Context) -> Sites {
+    pub fn restore(snapshot: &mut Snapshot, engine: &mut InstanceEngine) -> Sites {
         let mut sites = Sites::default();
         for (role, agents) in snapshot.read::<(String, Vec<String>)>(Table::GangSites) {
-            cx.engine.demands.add_waiter(&role);
+            engine.demands.add_waiter(&role);
             sites.by_role.insert(role, agents.into_iter().map(AgentId::from).collect());
         }
         sites
@@ -35,10 +35,16 @@ impl Sites {
     }
 
     /// Adds sites. The round stores them before it sends a RESERVE.
-    pub fn add(&mut self, role: &str, added: impl Iterator<Item = AgentId>, cx: &mut Context) {
+    pub fn add(
+        &mut self,
+        role: &str,
+        added: impl Iterator<Item = AgentId>,
+        store: &mut Store,
+        engine: &mut InstanceEngine,
+    ) {
         let mut agents = self.by_role.get(role).cloned().unwrap_or_default();
         agents.extend(added);
-        self.set(role, agents, cx);
+        self.set(role, agents, store, engine);
     }
 
     /// Takes the sites from a listing that is newer than the last RESERVE. Keeps the absent agents,
@@ -47,7 +53,8 @@ impl Sites {
         &mut self,
         listing: &Listing,
         wanted: impl Fn(&str, &AgentId) -> bool,
-        cx: &mut Context,
+        store: &mut Store,
+        engine: &mut InstanceEngine,
     ) {
         let mut found = self.by_role.clone();
         for (role, agents) in &mut found {
@@ -55,26 +62,32 @@ impl Sites {
         }
 
         for agent in listing.agents() {
-            for role in agent.total.iter().filter_map(|resource| role_of_gang(resource, cx)) {
+            for role in agent.total.iter().filter_map(|resource| role_of_gang(resource, engine)) {
                 found.entry(role.to_owned()).or_default().insert(agent.id.clone());
             }
         }
         for (role, agents) in found {
-            self.set(&role, agents, cx);
+            self.set(&role, agents, store, engine);
         }
     }
 
-    fn set(&mut self, role: &str, agents: BTreeSet<AgentId>, cx: &mut Context) {
+    fn set(
+        &mut self,
+        role: &str,
+        agents: BTreeSet<AgentId>,
+        store: &mut Store,
+        engine: &mut InstanceEngine,
+    ) {
         if agents.is_empty() {
             if self.by_role.remove(role).is_some() {
-                cx.engine.demands.remove_waiter(role);
-                cx.store.delete(Table::GangSites, key_of(role));
+                engine.demands.remove_waiter(role);
+                store.delete(Table::GangSites, key_of(role));
             }
         } else if self.by_role.get(role) != Some(&agents) {
             let ids = Vec::from_iter(agents.iter().map(AgentId::as_str));
-            cx.store.put(Table::GangSites, key_of(role), &(role, ids));
+            store.put(Table::GangSites, key_of(role), &(role, ids));
             if self.by_role.insert(role.to_owned(), agents).is_none() {
-                cx.engine.demands.add_waiter(role);
+                engine.demands.add_waiter(role);
             }
         }
     }

@@ -17,8 +17,8 @@ use mezzo_instances::deliberate_bug::{Bug, is_on};
 use mezzo_toolkit::{Backoff, BackoffPolicy, WaitingTask};
 use mezzo_types::Now;
 
-use crate::context::Context;
 use crate::quota::CHECK_INTERVAL;
+use crate::round::Round;
 use crate::store::encode;
 use crate::trial::{WaitVerdict, WaiterTrial};
 
@@ -75,11 +75,11 @@ impl Waiters {
     }
 
     /// Replaces the scheduler's own tasks, and asks for the facts that are out of date.
-    pub fn update(&mut self, own: Vec<(WaitOrigin, WaitingTask)>, cx: &mut Context) {
-        let now = cx.now;
+    pub fn update(&mut self, own: Vec<(WaitOrigin, WaitingTask)>, round: &mut Round) {
+        let now = round.now;
         if now.reached(self.services_due_ns) {
             self.services_due_ns = now.plus(CHECK_INTERVAL);
-            cx.needs_service_tasks = true;
+            round.readings.service_tasks = true;
         }
 
         let mut former = std::mem::take(&mut self.entries);
@@ -92,7 +92,7 @@ impl Waiters {
 
         for waiter in self.entries.values_mut().filter(|waiter| now.reached(waiter.trial_due_ns)) {
             waiter.trial_due_ns = now.plus(CHECK_INTERVAL);
-            cx.needs_listing = true;
+            round.readings.listing = true;
         }
     }
 

@@ -4,14 +4,18 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use mezzo_apps_model::App;
-use mezzo_apps_volumes::{InstanceDisks, Selector, VolumePhase, disk_demand};
+use mezzo_apps_volumes::{InstanceDisks, Selector, VolumePhase, Volumes, disk_demand};
 use mezzo_toolkit::{Demand, Mismatch, OwnedVolume};
+use mezzo_types::Now;
 use serde::{Deserialize, Serialize};
 
 use super::NewVolume;
-use crate::context::Context;
+use crate::cluster::{Cluster, InstanceEngine};
+use crate::last_restore::LastRestore;
 use crate::offer::Offer;
 use crate::operations::data::Data;
+use crate::round::Round;
+use crate::store::Store;
 use crate::{InstanceId, VolumeId, volume_deletions};
 
 /// Time after which a creation is repeated. An offer that lacks the volumes may be older than the
@@ -29,9 +33,14 @@ pub(super) struct InstanceCopies {
 }
 
 impl InstanceCopies {
-    pub fn new(selector: &Selector, wanted: Vec<NewVolume>, cx: &mut Context) -> Self {
+    pub fn new(
+        selector: &Selector,
+        wanted: Vec<NewVolume>,
+        round: &mut Round,
+        last_restore: &LastRestore,
+    ) -> Self {
         let index = selector.index().unwrap_or(0);
-        let uuid = cx.last_restore.mark(cx.ids.next_uuid());
+        let uuid = last_restore.mark(round.ids.next_uuid());
         let instance = InstanceId::new(selector.owner.clone(), uuid, index);
         InstanceCopies { instance, index, wanted, requested_ns: None }
     }
@@ -41,9 +50,9 @@ impl InstanceCopies {
     }
 
     /// Returns `None` until an offer has shown all volumes.
-    pub fn ids(&self, cx: &Context) -> Option<Vec<VolumeId>> {
+    pub fn ids(&self, volumes: &Volumes) -> Option<Vec<VolumeId>> {
         let confirmed = self.wanted.iter().map(|new| {
-            let volume = cx.volumes.get(&VolumeId::of_instance(&self.instance, &new.key.name))?;
+            let volume = volumes.get(&VolumeId::of_instance(&self.instance, &new.key.name))?;
             let exists = volume.phase() == VolumePhase::Incoming && !volume.is_unconfirmed();
             exists.then(|| volume.id().clone())
         });
@@ -73,8 +82,8 @@ impl InstanceCopies {
         demand
     }
 
-    pub fn check(&self, demand: &Demand, offer: &Offer, cx: &Context) -> Vec<Mismatch> {
-        let labels = cx.engine.labels(&(&self.instance).into());
+    pub fn check(&self, demand: &Demand, offer: &Offer, engine: &InstanceEngine) -> Vec<Mismatch> {
+        let labels = engine.labels(&(&self.instance).into());
         offer.pool().select_reservable(demand, &labels).err().unwrap_or_default()
     }
 
@@ -83,18 +92,20 @@ impl InstanceCopies {
         &mut self,
         demand: &Demand,
         offer: &mut Offer,
-        cx: &mut Context,
+        now: Now,
+        cluster: &Cluster,
+        volumes: &mut Volumes,
     ) -> Result<(), Vec<Mismatch>> {
-        if self.ids(cx).is_some() {
+        if self.ids(volumes).is_some() {
             return Ok(());
         }
         offer.await_next();
-        if self.requested_ns.is_some_and(|since_ns| cx.now.since(since_ns) < CREATION_PAUSE) {
+        if self.requested_ns.is_some_and(|since_ns| now.since(since_ns) < CREATION_PAUSE) {
             return Ok(());
         }
 
-        self.requested_ns = Some(cx.now.mono_ns);
-        let reservation = cx.reservation(&self.instance);
+        self.requested_ns = Some(now.mono_ns);
+        let reservation = cluster.reservation(&self.instance);
         offer.change_reservation(|pool| reservation.create(pool, demand))?;
 
         let disks = self.wanted.iter().map(|NewVolume { key, size_mb, .. }| OwnedVolume {
@@ -102,7 +113,7 @@ impl InstanceCopies {
             size_mb: *size_mb as f64,
             root: None,
         });
-        cx.volumes.request_resources(InstanceDisks {
+        volumes.request_resources(InstanceDisks {
             instance: &self.instance,
             index: self.index,
             role: offer.role(),
@@ -112,11 +123,11 @@ impl InstanceCopies {
         Ok(())
     }
 
-    pub fn discard(self, cx: &mut Context) {
-        cx.volumes.discard_resources(&self.instance);
+    pub fn discard(self, store: &mut Store, engine: &mut InstanceEngine, volumes: &mut Volumes) {
+        volumes.discard_resources(&self.instance);
         for new in &self.wanted {
             let id = VolumeId::of_instance(&self.instance, &new.key.name);
-            volume_deletions::request_if_deleted(&id, cx);
+            volume_deletions::request_if_deleted(&id, store, engine, volumes);
         }
     }
 }

@@ -79,11 +79,11 @@ pub(in crate::operations) fn plan_transfer(
     let mounts = mounts_of(&key, view);
     key.index = choose_index(&key, &mounts, view)?;
 
-    let current = view.cx.volumes.current(&key);
+    let current = view.volumes.current(&key);
     let (role, fixed_mb) = match (current, mounts.first()) {
         (Some(volume), _) => (volume.role(), volume.fixed_mb()),
         (None, Some((app, mount))) => (app.role.as_str(), mount.size),
-        (None, None) => (role.as_deref().unwrap_or(&view.cx.config.default_role), None),
+        (None, None) => (role.as_deref().unwrap_or(&view.round.config.default_role), None),
     };
     validate_role(role).map_err(OperationError::from)?;
     let work = TransferWork {
@@ -98,7 +98,7 @@ pub(in crate::operations) fn plan_transfer(
     };
 
     let selector = work.selector();
-    drop(view.cx.grants().for_new_copy(&selector)?);
+    drop(view.cluster.grants(view.volumes).for_new_copy(&selector)?);
     if let Some(other) = operations.working_on(&selector).next() {
         return Err(OperationError::Busy { kind: other.kind(), id: other.id().to_owned() }.into());
     }
@@ -142,7 +142,7 @@ fn choose_index(
     mounts: &[AppMount],
     view: View,
 ) -> Result<Option<u32>, TransferError> {
-    let of_project = view.cx.volumes.of_project(&key.project);
+    let of_project = view.volumes.of_project(&key.project);
     let existing =
         of_project.filter(|volume| volume.key().name == key.name && volume.claims_name());
     let mut known = BTreeSet::from_iter(existing.map(|volume| volume.key().index));
@@ -177,13 +177,15 @@ fn check_users(key: &VolumeKey, mounts: &[AppMount], view: View) -> Result<(), T
 /// Checks that the volume can be read, or that a new volume can join its set.
 fn check_volume(work: &TransferWork, selector: &Selector, view: View) -> Result<(), Error> {
     let TransferWork { key, .. } = work;
-    match (work.direction, view.cx.volumes.current(key)) {
+    match (work.direction, view.volumes.current(key)) {
         (Direction::Export, None) => return Err(TransferError::NoVolume(key.clone()).into()),
-        (Direction::Export, Some(volume)) => view.cx.grants().check_up_to_date(&[volume])?,
+        (Direction::Export, Some(volume)) => {
+            view.cluster.grants(view.volumes).check_up_to_date(&[volume])?
+        }
         (Direction::Import, _) if !VolumeId::fits(key) => {
             return Err(TransferError::LongName(key.clone()).into());
         }
-        (Direction::Import, _) => check_count(selector, &view.cx.volumes)?,
+        (Direction::Import, _) => check_count(selector, view.volumes)?,
     }
 
     let data = Data::of(selector, view);
