@@ -109,8 +109,8 @@ enum Command {
     /// Run the deterministic simulation (docs/develop/testing.md)
     Sim {
         /// 1: the cores of masters and agents; 2: groups of masters with their replicated log; 3:
-        /// the app scheduler with quotas; 4: gangs
-        #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=4))]
+        /// the app scheduler with quotas; 4: gangs; 5: backups, moves, imports and choices
+        #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=5))]
         tier: u64,
         /// First seed to run
         #[arg(long, default_value_t = 0)]

@@ -503,11 +503,12 @@ impl World {
         let flushed = agent.store.flushed();
         self.monitor.observe(&Fact::LaunchesContainer { agent: number, spec, written, flushed });
 
+        let step = self.contents.as_mut().and_then(|contents| contents.prepare(spec));
         let container = Container {
             key: key_of(spec),
             resources: spec.resources.clone(),
             viewed_volumes: spec.viewed_volumes.clone(),
-            behaviour: spec.task().map_or(Behaviour::POD, Behaviour::from_task),
+            behaviour: step.or(spec.task().map(Behaviour::from_task)).unwrap_or(Behaviour::POD),
             is_pod: spec.is_pod(),
             command: Command::Requested,
             pid: 0,
@@ -621,6 +622,7 @@ impl World {
         self.observe_load(number);
         self.write_to_volumes(number, &resources);
         self.write_to_volumes(number, &viewed_volumes);
+        self.use_contents(id);
 
         if terminated_early {
             let end_event =
@@ -652,6 +654,7 @@ impl World {
         self.note(format_args!("host {number}: {} ended, {exit:?}", short_id(id)));
         let success = exit == CommandExit::Status(0);
         self.monitor.observe(&Fact::CommandEnded { agent: number, container: id, success });
+        self.leave_contents(number, id, success);
 
         let rng = &mut self.agents[number].rng;
         if self.settling || !rng.chance(10) {

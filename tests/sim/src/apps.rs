@@ -13,6 +13,7 @@
 //! | `fairness` | The checks of `guarantee-honoured` and `eviction-used` |
 //! | `journal` | The check of `journal-is-true` |
 //! | `false_alarms` | The check of `suspicion-harmless` |
+//! | `data`, `custodian` | The scenario of tier 5, and the requests about its volumes |
 //! | `gangs`, `trainer` | The scenario of tier 4, and the requests about its gangs |
 //!
 //! A run deploys every [`Feature`], and injects the faults of tier 1 while users try all
@@ -34,6 +35,8 @@
 
 mod app_api;
 mod capacity;
+mod custodian;
+mod data;
 mod definitions;
 mod developer;
 mod fairness;
@@ -62,6 +65,7 @@ use mezzo_proto::internal::v1::VolumeDriver;
 use mezzo_proto::storage::v1::{Command, PutQuotas, command};
 
 use self::app_api::AppApi;
+pub use self::data::DATA_ACTIONS;
 pub use self::definitions::Feature;
 use self::definitions::{BATCH, DRIVER, plain_app};
 use self::developer::Developer;
@@ -76,6 +80,7 @@ pub(crate) use self::shell::{Shell, ShellEvent};
 pub(crate) use self::traffic::Traffic;
 pub use self::users::ACTIONS;
 use self::users::{Action, COMPETITION, Users};
+use crate::contents::Contents;
 use crate::faults::Faults;
 use crate::framework::{Framework, Profile};
 use crate::initial_state;
@@ -146,6 +151,18 @@ pub fn run_gangs(seed: u64, steps: u64, keep_trace: bool) -> Outcome {
     play(world, Tier::Gangs, seed, steps, |world| {
         start(world, &mut rng);
         gangs::simulate(world, &mut rng, steps / STEPS_PER_FAULT);
+    })
+}
+
+/// Runs `seed` of tier 5, with one fault for every fifteen `steps`.
+pub fn run_data(seed: u64, steps: u64, keep_trace: bool) -> Outcome {
+    let mut rng = Rng::new(seed, 0);
+    let mut world = new_world(&mut rng, keep_trace);
+    world.contents = Some(Contents::default());
+
+    play(world, Tier::Data, seed, steps, |world| {
+        start(world, &mut rng);
+        data::simulate(world, &mut rng, steps / data::STEPS_PER_FAULT);
     })
 }
 

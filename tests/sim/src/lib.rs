@@ -3,12 +3,13 @@
 //! Tier 1 runs the real master, allocator and agent cores against models of disks, hosts and the
 //! network. Tier 2, in [`masters`], runs groups of masters with the real replicated log. Tier 3, in
 //! [`apps`], adds both real schedulers, the masters' store and the failure detector to tier 1.
-//! Tier 4 runs gangs in the cluster of tier 3.
+//! Tier 4 runs gangs in the cluster of tier 3, and tier 5 the operations on volumes.
 //!
 //! | Module | Content |
 //! |---|---|
 //! | `run` | One run, with faults and then convergence: [`run()`], [`Outcome`] |
 //! | `world` | The simulated cluster and its event loop |
+//! | `contents` | The data in the volumes of tier 5, and the tasks that copy it |
 //! | `initial_state` | The initial agents and frameworks of a seed |
 //! | `master`, `agent` | Models of the event loops around the cores, with the real queues of outgoing effects |
 //! | `log`, `store` | Storage models for crashes and power loss |
@@ -31,6 +32,7 @@ mod agent;
 #[path = "../../../agent/src/event_loop/outbox.rs"]
 mod agent_outbox;
 pub mod apps;
+mod contents;
 #[cfg(test)]
 mod costs;
 mod describe;

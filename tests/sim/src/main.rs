@@ -45,7 +45,8 @@ fn parse_arguments(mut words: impl Iterator<Item = String>) -> Result<Arguments,
                     2 => Tier::Masters,
                     3 => Tier::Apps,
                     4 => Tier::Gangs,
-                    other => return Err(format!("unknown tier {other}; must be between 1 and 4")),
+                    5 => Tier::Data,
+                    other => return Err(format!("unknown tier {other}; must be between 1 and 5")),
                 }
             }
             "--seed" => arguments.first_seed = number()?,

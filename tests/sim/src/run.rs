@@ -35,6 +35,8 @@ pub enum Tier {
     Apps,
     /// `Apps` with gangs in place of apps and services; see [`apps::run_gangs`].
     Gangs,
+    /// `Apps` with backups, moves and choices of volumes; see [`apps::run_data`].
+    Data,
 }
 
 impl Tier {
@@ -44,13 +46,14 @@ impl Tier {
             Tier::Masters => masters::run(seed, steps, keep_trace, Disks::Faulty),
             Tier::Apps => apps::run(seed, steps, keep_trace),
             Tier::Gangs => apps::run_gangs(seed, steps, keep_trace),
+            Tier::Data => apps::run_data(seed, steps, keep_trace),
         }
     }
 
     /// Returns the unit of [`Outcome::work`].
     pub fn work_unit(self) -> &'static str {
         match self {
-            Tier::Cores | Tier::Apps | Tier::Gangs => "launches",
+            Tier::Cores | Tier::Apps | Tier::Gangs | Tier::Data => "launches",
             Tier::Masters => "reads and writes",
         }
     }
@@ -78,6 +81,7 @@ impl Outcome {
             Tier::Masters => "--tier 2 ",
             Tier::Apps => "--tier 3 ",
             Tier::Gangs => "--tier 4 ",
+            Tier::Data => "--tier 5 ",
         };
         format!("cargo xtask sim {tier}--seed {} --steps {}", self.seed, self.steps)
     }

@@ -12,6 +12,7 @@ use mezzo_types::{AgentId, ContainerId, FrameworkId, Position, TaskId, Uuid16};
 
 use crate::agent::Agent;
 use crate::apps::{Observation, Rules, SchedulerId, Shell, ShellEvent, Traffic};
+use crate::contents::Contents;
 use crate::describe;
 use crate::fact::Fact;
 use crate::faults::Faults;
@@ -191,6 +192,8 @@ pub struct World {
     pub(crate) traffic: Traffic,
     /// True if the app scheduler is told of a cluster network, which gangs need. No packets flow.
     pub(crate) has_cluster_network: bool,
+    /// Only tier 5 follows the data in volumes.
+    pub(crate) contents: Option<Contents>,
     pub(crate) before_turn: Box<dyn Fn(SchedulerId)>,
     pub(crate) faults: Faults,
     pub(crate) trace: Trace,
@@ -241,6 +244,7 @@ impl World {
             rules: Rules::default(),
             traffic: Traffic::default(),
             has_cluster_network: false,
+            contents: None,
             before_turn: Box::new(|_| ()),
             faults: Faults::new(rng.fork(4), steps),
             trace: Trace::new(keep_trace),

@@ -7,6 +7,8 @@ mod releases;
 mod values;
 mod waits;
 
+use std::collections::BTreeSet;
+
 use mezzo_apps_core::InstanceId;
 use mezzo_proto::v1;
 use mezzo_proto::v1::scheduler::Call;
@@ -32,6 +34,13 @@ enum Decision<'a> {
     Destroy { volume: &'a str },
 }
 
+impl Decision<'_> {
+    /// Returns whether the task belongs to a backup, a move or a transfer, and thus to no owner.
+    fn is_of_operation(&self) -> bool {
+        matches!(self, Self::Launch { task, .. } | Self::Kill { task } if task.starts_with("operation-"))
+    }
+}
+
 #[derive(Default)]
 pub(crate) struct Rules {
     pub(super) deletions: Deletions,
@@ -39,6 +48,8 @@ pub(crate) struct Rules {
     pub(super) releases: Releases,
     pub(super) gate: Gate,
     pub(super) used_volumes: UsedVolumes,
+    /// The operations whose ends the trace has.
+    pub(super) ended_operations: BTreeSet<String>,
     /// Number of tasks that the schedulers have launched.
     pub(super) launches: u64,
 }
@@ -51,7 +62,7 @@ impl Rules {
         world: &World,
     ) -> Vec<Failure> {
         let mut results = Vec::new();
-        for decision in calls.iter().flat_map(decisions) {
+        for decision in calls.iter().flat_map(decisions).filter(|own| !own.is_of_operation()) {
             self.launches += u64::from(matches!(decision, Decision::Launch { .. }));
             results.push(self.deletions.check(&decision, world));
             if let Scheduler::Apps(core) = scheduler {

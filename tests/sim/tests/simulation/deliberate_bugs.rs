@@ -99,6 +99,25 @@ mod schedulers {
     }
 }
 
+/// One bug in the grants must give tasks outdated data, on both kinds of volume.
+#[test]
+fn grant_ignores_doubts() {
+    use mezzo_instances::deliberate_bug::{Bug, switch};
+    use mezzo_tests_sim::apps::run_data;
+
+    for app in ["web_shop_", "web_old."] {
+        switch(Some(Bug::GrantsDoubtfulVolumes));
+        let seed = (0..SEEDS).find(|seed| {
+            let failure = run_data(*seed, STEPS, false).failure;
+            failure.is_some_and(|own| own.name == "data-is-current" && own.detail.starts_with(app))
+        });
+        switch(None);
+
+        let seed = seed.unwrap_or_else(|| panic!("no seed finds the bug in {app}"));
+        assert_eq!(run_data(seed, STEPS, false).report(), None);
+    }
+}
+
 /// Each bug of gangs must break its own invariant in tier 4.
 mod gangs {
     use mezzo_instances::deliberate_bug::{Bug, switch};
