@@ -18,9 +18,11 @@
 //! 11. *Independent router*: the router's crates depend on no crate of the app scheduler.
 //! 12. *One engine*: see [`engine_calls`].
 //! 13. *Stored names*: see [`stored_names`].
+//! 14. *No cycles*: see [`module_cycles`].
 
 mod engine_calls;
 mod features;
+mod module_cycles;
 mod portability;
 mod stored_names;
 mod test_features;
@@ -191,6 +193,7 @@ pub fn run() -> Result<()> {
     violations.extend(portability::violations()?);
     violations.extend(engine_calls::violations()?);
     violations.extend(stored_names::violations()?);
+    violations.extend(module_cycles::violations()?);
     for (path, record) in OWNED_RECORDS {
         let source = std::fs::read_to_string(cargo::root().join(path))
             .with_context(|| format!("cannot read {path}"))?;

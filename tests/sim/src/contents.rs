@@ -271,7 +271,9 @@ impl Contents {
                 }
             }
             (Some(source), None, _) => {
-                source.volumes.values().try_for_each(|id| self.check_current(&source.task, id))?;
+                for volume in source.volumes.values() {
+                    self.check_current(&source.task, volume)?;
+                }
             }
             (None, None, _) => {}
         }
@@ -298,7 +300,7 @@ impl World {
             }
         }
 
-        let Some(step) = user.step.as_ref().filter(|_| success) else { return };
+        let (Some(step), true) = (&user.step, success) else { return };
         let outcome = match contents.run_step(&user, step, &busy) {
             Ok(outcome) => outcome,
             Err(failure) => return self.monitor.fail(failure.name, failure.detail),

@@ -121,7 +121,7 @@ mod tests {
     fn allows_patterns_tests_and_similar_names() {
         for source in [
             "matches!(operation, ResourceOperation::Grow { .. })",
-            "cx.engine.kill(owner, task, reason)",
+            "cluster.engine.kill(owner, task, reason)",
             "Command::Kill, Type::ReconcileOperations, VolumeOperation::Create",
             "#[cfg(test)]\nmod tests { Type::Kill }",
         ] {

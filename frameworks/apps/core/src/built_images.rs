@@ -36,7 +36,7 @@ mod view;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use mezzo_apps_model::built::{HolderState, KeepImage, KeptImage};
+use mezzo_apps_model::built::{BuildTaskId, HolderState, KeepImage, KeptImage};
 use mezzo_apps_model::{App, PathId, Timestamp};
 use mezzo_builds::{BuiltImage, EXPENDABLE_IMAGES_MAX, image_share};
 use mezzo_instances::deliberate_bug::{Bug, is_on};
@@ -56,9 +56,9 @@ pub(crate) use uses::Use;
 use uses::Uses;
 pub(crate) use view::ImageView;
 
+use crate::Config;
 use crate::store::{Snapshot, Store, Table};
 use crate::timers::Timers;
-use crate::{Config, Effect};
 
 /// Number of copies that an image should have. It survives the loss of an agent during the drain of
 /// another agent.
@@ -71,6 +71,13 @@ pub(crate) const PROTECTED_RELEASES: usize = 3;
 const GRACE: Duration = Duration::from_secs(3600);
 /// The same for an image that was taken over. The apps of a rebuilt cluster return one by one.
 const TAKEOVER_GRACE: Duration = Duration::from_secs(24 * 3600);
+
+/// The [effects](crate::Effect) of the same names.
+pub(crate) enum ImageEffect {
+    ListAgents,
+    CallAgent(ImageCall),
+    ImageKept(BuildTaskId, Result<KeptImage, ImageError>),
+}
 
 /// The extent to which the records may lack images, or the apps that need them.
 #[derive(Clone, Copy, PartialEq)]
@@ -114,7 +121,7 @@ pub(crate) struct BuiltImages {
     /// The apps whose lost image is back.
     rescued: BTreeSet<PathId>,
     timers: Timers<ImageTimer>,
-    effects: VecDeque<Effect>,
+    effects: VecDeque<ImageEffect>,
 }
 
 impl BuiltImages {
@@ -223,7 +230,7 @@ impl BuiltImages {
         }
     }
 
-    /// Has a build's agent keep the image, or joins that work. [`Effect::ImageKept`] follows.
+    /// Has a build's agent keep the image, or joins that work. [`ImageEffect::ImageKept`] follows.
     pub fn keep(&mut self, now: Now, request: KeepImage) -> Result<(), ImageError> {
         if !self.is_primary {
             return Err(ImageError::OtherScheduler);
@@ -316,7 +323,7 @@ impl BuiltImages {
                     Ok(image) => self.keeps.set_image(&request.task, image),
                     Err(error) => {
                         self.keeps.remove(&request.task);
-                        self.effects.push_back(Effect::ImageKept(request.task, Err(error)));
+                        self.effects.push_back(ImageEffect::ImageKept(request.task, Err(error)));
                     }
                 }
             }
@@ -379,8 +386,8 @@ impl BuiltImages {
     }
 
     /// Returns the next effect. The round's writes must come first.
-    pub fn poll_effect(&mut self) -> Option<Effect> {
-        self.effects.pop_front().or_else(|| self.calls.poll().map(Effect::CallAgent))
+    pub fn poll_effect(&mut self) -> Option<ImageEffect> {
+        self.effects.pop_front().or_else(|| self.calls.poll().map(ImageEffect::CallAgent))
     }
 
     fn update_limit(&mut self) {
@@ -401,7 +408,7 @@ impl BuiltImages {
         records.truncate(if self.doubt == Doubt::Apps { 0 } else { EXPENDABLE_IMAGES_MAX });
 
         let work = ImageWork::SetExpendable(records.iter().map(|it| it.image.clone()).collect());
-        self.effects.push_back(Effect::CallAgent(ImageCall { agent, work }));
+        self.effects.push_back(ImageEffect::CallAgent(ImageCall { agent, work }));
     }
 
     fn check_holders(&mut self, now: Now, image: &BuiltImage) {
@@ -421,7 +428,7 @@ impl BuiltImages {
 
         self.checks.start_due_lists(now, &self.directory, &mut self.calls);
         if self.checks.take_due_listing(now) {
-            self.effects.push_back(Effect::ListAgents);
+            self.effects.push_back(ImageEffect::ListAgents);
         }
     }
 
@@ -786,7 +793,7 @@ impl BuiltImages {
             if result.is_ok() {
                 self.records.add_source(image, request.source_hash, store);
             }
-            self.effects.push_back(Effect::ImageKept(request.task, result.clone()));
+            self.effects.push_back(ImageEffect::ImageKept(request.task, result.clone()));
         }
         self.changed.insert(image.clone());
     }

@@ -4,7 +4,6 @@
 //! changing one app writes that app and its enclosing groups, regardless of the number of other
 //! apps.
 
-mod address;
 mod claims;
 mod domains;
 mod handovers;
@@ -19,20 +18,18 @@ use mezzo_apps_model::{App, ImageDigests, PathId, Timestamp};
 use mezzo_builds::BuiltImage;
 use serde::{Deserialize, Serialize};
 
-pub(crate) use address::Address;
-pub(crate) use claims::{Claims, dns_name, holders, stable_addresses};
-pub use domains::DomainError;
+pub(crate) use claims::{Claims, dns_name, stable_addresses};
 pub(crate) use domains::Domains;
 use handovers::Handovers;
 use history::VersionHistory;
-pub use routes::Claim;
 use routes::Routes;
-pub(crate) use routes::{NewApps, RouteVerdict, covers};
+pub(crate) use routes::{RouteVerdict, covers};
 use usage::PortUsage;
 
+use crate::index::within;
 use crate::round::Round;
 use crate::store::{Snapshot, Store, Table};
-use crate::{Config, Error, Plan, RestoreError};
+use crate::{Config, Error, GroupSettings, Plan, RestoreError};
 
 /// Number of removed apps whose versions are kept, so that reverting a group can bring them back.
 /// The app that was removed first is forgotten first. No app is kept once a quarter of the storage
@@ -46,15 +43,6 @@ pub struct Group {
     pub settings: GroupSettings,
     /// Times of the latest changes of the group or its content, oldest first.
     pub versions: Vec<Timestamp>,
-}
-
-/// The settings that a group applies to all apps below it.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct GroupSettings {
-    /// Apps and groups that are deployed first.
-    pub dependencies: BTreeSet<PathId>,
-    /// True if the apps must use the name of this top-level group as their role.
-    pub enforce_role: bool,
 }
 
 impl Group {
@@ -333,15 +321,6 @@ impl Catalog {
 /// The names of an app's records sort by time.
 fn version_name(app: &PathId, version: Timestamp) -> String {
     format!("{app}@{version}")
-}
-
-/// Returns the values for `group` and for all ids below it.
-pub(crate) fn within<'a, T>(
-    map: &'a BTreeMap<PathId, T>,
-    group: &PathId,
-) -> impl Iterator<Item = &'a T> + use<'a, T> {
-    let group = group.clone();
-    map.range(group.clone()..).map_while(move |(id, value)| id.is_within(&group).then_some(value))
 }
 
 /// Resolves the versions that records refer to, so that the records share one copy of each

@@ -5,6 +5,5 @@ pub(crate) mod changes;
 pub(crate) mod commands;
 pub(crate) mod failures;
 pub(crate) mod operations;
-pub(crate) mod stops;
 
 pub(crate) use mezzo_apps_model::subject_of;

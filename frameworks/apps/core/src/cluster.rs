@@ -12,14 +12,12 @@ use crate::last_restore::LastRestore;
 use crate::missing_agents::MissingAgents;
 use crate::peerings::Peerings;
 use crate::quota::QuotaReading;
-use crate::reservation_id::ReservationId;
+use crate::reservation_id::InstanceEngine;
 use crate::retired_reservations::RetiredReservations;
 use crate::rooms::Rooms;
 use crate::volume_growth::VolumeGrowth;
 use crate::volume_writers::VolumeWriters;
 use crate::{InstanceId, VolumeId};
-
-pub(crate) type InstanceEngine = mezzo_instances::Engine<PathId, ReservationId>;
 
 /// The start or the end of one task changes most of these fields, so they are passed together. A
 /// function that uses only one of them takes that field.

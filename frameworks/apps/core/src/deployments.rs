@@ -2,6 +2,8 @@
 //!
 //! A deployment only reports the progress of its apps. It starts and stops nothing.
 
+mod record;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
@@ -9,11 +11,11 @@ use mezzo_apps_model::api::{self, DeploymentState};
 use mezzo_apps_model::{PathId, Timestamp};
 use mezzo_limits::Budget;
 
+use self::record::PlanRecord;
 use crate::catalog::VersionCache;
-use crate::plan::PlanRecord;
 use crate::round::Round;
 use crate::store::{Snapshot, Store, Table};
-use crate::{ActionKind, DeploymentId, Event, Plan, tenant};
+use crate::{ActionKind, DeploymentId, Event, Plan};
 
 /// Number of ended deployments whose results the leader remembers, for clients that wait for them.
 const ENDED_MAX: usize = 1000;
@@ -121,7 +123,7 @@ impl Deployments {
 
     /// Returns whether the tenant of `plan` may run one more deployment.
     pub fn has_room_for(&self, plan: &Plan) -> bool {
-        self.counts.fits(&tenant::of_plan(plan), 1)
+        self.counts.fits(&plan.tenant(), 1)
     }
 
     /// Returns the first failed deployment of an app that is not older than `version`.
@@ -172,7 +174,7 @@ impl Deployments {
     }
 
     fn insert(&mut self, plan: Arc<Plan>, round: &mut Round) {
-        let tenant = tenant::of_plan(&plan);
+        let tenant = plan.tenant();
         self.counts.take(&tenant, 1);
         round.store.assign(Table::Plans, plan.id, tenant);
         self.locks.extend(plan.apps.keys().map(|app| (app.clone(), plan.id)));
@@ -201,7 +203,7 @@ impl Deployments {
         store: &mut Store,
     ) -> Option<(RunningDeployment, &mut api::Deployment)> {
         let deployment = self.running.remove(&id)?;
-        self.counts.release(&tenant::of_plan(&deployment.plan), 1);
+        self.counts.release(&deployment.plan.tenant(), 1);
         store.delete(Table::Plans, id);
 
         let apps = Vec::from_iter(deployment.plan.apps.keys().cloned());

@@ -1,5 +1,7 @@
 //! Errors of the scheduler.
 
+mod operation;
+
 use mezzo_apps_model::project::{ReleaseId, Stay};
 use mezzo_apps_model::{Invalid, PathId, Timestamp, VolumeKey};
 use mezzo_harms::Unconfirmed;
@@ -7,7 +9,10 @@ use mezzo_limits::Excess;
 use mezzo_toolkit::master_limits::{ROLE_LIST_BYTES_MAX, ROLES_MAX, SizeError};
 use mezzo_types::TaskId;
 
-use crate::{DeploymentId, DomainError, ImageError, InstanceId, OperationError, VolumeRefusal};
+pub(crate) use operation::{OPERATION_VOLUMES_MAX, SNAPSHOTS_MAX};
+pub use operation::{OperationError, TransferError};
+
+use crate::{DeploymentId, DomainError, ImageError, InstanceId, VolumeRefusal};
 
 /// The reason why a request was refused. The request changed nothing.
 #[derive(Debug, thiserror::Error)]
@@ -215,19 +220,6 @@ pub enum AdoptionMisfit {
         .0[0].0, .0[0].1, .0[1].0, .0[1].1
     )]
     Rivals(Box<[(TaskId, String); 2]>),
-}
-
-/// The reason why the stored records cannot be used.
-#[derive(Debug, thiserror::Error)]
-pub enum RestoreError {
-    #[error(transparent)]
-    Newer(#[from] mezzo_format::NewerFormat),
-    #[error("could not read the record '{key}'; a newer version of Mezzo may have written it")]
-    Unreadable { key: String, source: serde_json::Error },
-    #[error(
-        "version {1} of '{0}' is in use but not stored; restore the masters from a backup, which loses all later changes"
-    )]
-    MissingVersion(PathId, Timestamp),
 }
 
 /// A broken invariant, which is a bug in the scheduler.

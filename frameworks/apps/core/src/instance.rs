@@ -5,7 +5,9 @@ mod task;
 
 use std::sync::Arc;
 
-use mezzo_apps_model::{App, PodResources, Timestamp, UnreachableStrategy, VolumeAccess};
+use mezzo_apps_model::{
+    App, InstanceId, PathId, PodResources, Timestamp, UnreachableStrategy, VolumeAccess,
+};
 use mezzo_apps_volumes::{FormerInstance, InstanceDisks, InstanceVolumes, VolumeCreation};
 use mezzo_instances::has_ended;
 use mezzo_proto::v1::task_status::Source;
@@ -14,13 +16,11 @@ use mezzo_toolkit::{AgentProfile, Condition, Demand, OwnedVolume, Suspicion};
 use mezzo_types::TaskId;
 use serde::{Deserialize, Serialize};
 
-pub use mezzo_apps_model::InstanceId;
 pub use pod::ContainerTask;
 pub use task::{Health, Task};
 pub(crate) use task::{condition_of, message_of, state_name};
 
 use crate::RestoreError;
-use crate::catalog::VersionCache;
 use crate::rooms::without_room;
 
 /// Number of failed health checks in a row that take a working instance out of routing.
@@ -593,8 +593,12 @@ pub(crate) struct InstanceRecord {
 }
 
 impl InstanceRecord {
-    pub fn restore(self, versions: &mut VersionCache) -> Result<Instance, RestoreError> {
-        let app = versions.get(&self.id.app, self.version)?;
+    /// `definition` finds a version of an app.
+    pub fn restore(
+        self,
+        definition: impl FnOnce(&PathId, Timestamp) -> Result<Arc<App>, RestoreError>,
+    ) -> Result<Instance, RestoreError> {
+        let app = definition(&self.id.app, self.version)?;
         let mut disks = self.disks;
         // A record that names no disks has the volumes of its definition.
         if disks.is_empty() {

@@ -11,9 +11,10 @@ use mezzo_journal::Report;
 use mezzo_proto::v1;
 use mezzo_types::{AgentId, FrameworkId, OfferId, Uuid16};
 
+use crate::built_images::ImageEffect;
 use crate::{
-    Claim, DeploymentId, DiskReading, Event, ImageAgents, ImageAnswer, ImageCall, ImageError,
-    InstanceId, Listing, Quotas, RequestLoad, Usage, VolumeId, WaitingTask,
+    Batch, Claim, DeploymentId, DiskReading, Event, ImageAgents, ImageAnswer, ImageCall,
+    ImageError, InstanceId, Listing, Quotas, RequestLoad, Usage, VolumeId, WaitingTask,
 };
 
 /// An event of the subscription. The framework needs the capabilities `PARTITION_AWARE`,
@@ -183,7 +184,8 @@ pub enum Command {
     /// Destroys volumes that no app needs.
     DeleteVolumes(Vec<VolumeId>),
     /// Makes contested, replaced or kept volumes current, keeps the other volumes of their names,
-    /// and restarts the tasks that have the names. Only a fresh listing shows which agents are gone.
+    /// and restarts the tasks that have the names. Only a fresh listing shows which agents are
+    /// gone.
     KeepVolumes(Vec<VolumeId>, Arc<Listing>),
     /// Ends the hold of an app. A deployment then replaces the instances that the records lacked.
     Adopt(PathId),
@@ -222,10 +224,6 @@ pub enum Command {
     /// no longer published. A domain that takes a claim from a role needs `force`.
     ConfigureRouters { settings: RouterSettings, force: bool },
 }
-
-/// Keys with their new values, or with `None` to delete them. If a key occurs twice, its last entry
-/// counts.
-pub type Batch = Vec<(String, Option<Vec<u8>>)>;
 
 /// I/O for the shell. The shell carries out the effects in order, and finishes each `Persist`
 /// before it continues. It answers requests after the last `Persist` of their round.
@@ -290,6 +288,16 @@ impl From<mezzo_instances::Effect> for Effect {
             mezzo_instances::Effect::Roles { roles, suppressed } => {
                 Effect::Roles { roles, suppressed }
             }
+        }
+    }
+}
+
+impl From<ImageEffect> for Effect {
+    fn from(effect: ImageEffect) -> Effect {
+        match effect {
+            ImageEffect::ListAgents => Effect::ListAgents,
+            ImageEffect::CallAgent(call) => Effect::CallAgent(call),
+            ImageEffect::ImageKept(task, result) => Effect::ImageKept(task, result),
         }
     }
 }

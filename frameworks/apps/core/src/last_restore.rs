@@ -66,7 +66,7 @@ impl LastRestore {
 
     /// Returns the time of the restore while it [lacks agents](Self::lacks_agents).
     pub fn open_since(&self) -> Option<Timestamp> {
-        self.time().filter(|_| self.lacks_agents())
+        self.record.as_ref().filter(|record| record.lacks_agents).map(|record| record.started_at)
     }
 
     /// Notes that the volumes of all agents have been seen.

@@ -3,13 +3,13 @@
 //! The shell [restores](Scheduler::restore) a [`Scheduler`] from the stored records, passes it
 //! [`Input`]s, [`Change`]s and [`Command`]s, and carries out its [`Effect`]s. The scheduler leaves
 //! kills, holds, reservations and demands to the [engine](mezzo_instances), and the fate of data
-//! to [`Volumes`](mezzo_apps_volumes::Volumes). It connects these parts:
+//! to [`Volumes`](mezzo_apps_volumes::Volumes). Only the scheduler has all parts. Each other
+//! function takes the parts that it uses, and no part imports a part that imports it:
 //!
 //! | Part | State |
 //! |---|---|
 //! | `catalog` | Definitions of apps and groups, their versions, service ports, routes, and the owners of hosts and TCP ports |
-//! | `plan` | None; turns a change into definitions and their conditions, lists its harms, and chooses the versions of secrets and the digests of images |
-//! | `impact` | None; finds the harms of an operator's calls to the master, such as a drain |
+//! | `planner` | None; turns a change into a `plan` with definitions, their conditions, the digests of images, and harms |
 //! | `trial` | None; places the new instances of a plan on the master's list of agents, for a dry run |
 //! | `projects` | The numbered releases of each project, with their ways back |
 //! | `deployments` | The progress of running plans, and their locks on apps |
@@ -39,29 +39,34 @@
 //! | `round` | The time and the output of a round: records, timers, journal entries, effects and `wakeups` |
 //! | `store` | Changed records, and the stored bytes of each `tenant` |
 
+mod address;
 mod agents;
 mod autoscaler;
 mod built_images;
 mod catalog;
 mod chronicle;
+mod claim;
 mod cluster;
 mod config;
+mod deployment_id;
 mod deployments;
+mod encoding;
 mod error;
 mod event;
 mod gangs;
-mod impact;
 mod index;
 mod inspection;
 mod instance;
 mod io;
 mod last_restore;
+mod listing;
 mod migrations;
 mod missing_agents;
 mod offer;
 mod operations;
 mod peerings;
 mod plan;
+mod planner;
 mod projects;
 mod queue;
 mod quota;
@@ -84,6 +89,7 @@ mod volume_list;
 mod volume_requests;
 mod volume_writers;
 mod wakeups;
+mod words;
 mod workload;
 mod workloads;
 
@@ -91,29 +97,33 @@ use mezzo_toolkit::calls;
 
 pub use autoscaler::{RequestLoad, TaskUsage, Usage};
 pub use built_images::{ImageAgents, ImageAnswer, ImageCall, ImageError, ImageWork, StoredImage};
-pub use catalog::{Catalog, Claim, DomainError, Group, GroupSettings};
+pub use catalog::{Catalog, Group};
+pub use claim::{Claim, DomainError};
 pub use config::Config;
+pub use deployment_id::DeploymentId;
 pub use deployments::RunningDeployment;
 pub use error::{
-    AdoptionMisfit, ChoiceError, Error, Immovable, Irreplaceable, RestoreError, Violation,
+    AdoptionMisfit, ChoiceError, Error, Immovable, Irreplaceable, OperationError, TransferError,
+    Violation,
 };
 pub use event::Event;
-pub use impact::harms_of_removing_secret;
-pub use instance::{ContainerTask, Goal, Health, Instance, InstanceId, Task};
+pub use instance::{ContainerTask, Goal, Health, Instance, Task};
 pub use io::{
-    Batch, Change, Command, Effect, Examination, Input, LaunchCheck, Pull, StopAnswer, StopCheck,
+    Change, Command, Effect, Examination, Input, LaunchCheck, Pull, StopAnswer, StopCheck,
 };
+pub use listing::Listing;
+pub use mezzo_apps_model::InstanceId;
 pub use mezzo_apps_volumes::{InvalidVolumeId, VolumeId, VolumePhase, VolumeRecord, VolumeRefusal};
 pub use mezzo_toolkit::{AgentProfile, WaitingTask};
-pub use operations::{OperationError, OperationPlan, OperationRequest, TransferError};
+pub use operations::{OperationPlan, OperationRequest};
 pub use plan::{
-    Action, ActionKind, DeploymentId, FoundImage, FoundImages, FoundSecrets, GroupTransition,
+    Action, ActionKind, FoundImage, FoundImages, FoundSecrets, GroupSettings, GroupTransition,
     ImageQuery, ImageQuestion, Plan, SecretQuery, Transition,
 };
 pub use queue::{OfferStatistics, QueueEntry, UnusedOffer};
 pub use quota::{QuotaUsage, Quotas};
 pub use request::{Request, Source};
-pub use scheduler::Scheduler;
-pub use trial::Listing;
+pub use scheduler::{Scheduler, harms_of_removing_secret};
+pub use store::{Batch, RestoreError};
 pub use volume_growth::{AgentDisk, Bound, DiskReading, MeasuredVolume, VolumeUse};
 pub use workload::Failure;

@@ -5,7 +5,7 @@ mod volumes;
 use mezzo_format::{Format, Records};
 use serde_json::{Value, json};
 
-use crate::store::encode;
+use crate::encoding::encode;
 
 /// The key of the number. A scheduler without formats takes it for a damaged record of the
 /// framework's ids, and refuses to lead.

@@ -10,8 +10,8 @@ use mezzo_proto::v1;
 use mezzo_toolkit::{AgentProfile, Allocation, Demand, ListedAgent, Mismatch, OfferPool, Owner};
 use mezzo_types::{Now, Resources, Scalar};
 
-use crate::cluster::{Cluster, InstanceEngine};
-use crate::reservation_id::ReservationId;
+use crate::cluster::Cluster;
+use crate::reservation_id::{InstanceEngine, ReservationId};
 use crate::rooms::RoomId;
 use crate::round::Round;
 use crate::{InstanceId, VolumeId, VolumeRecord, calls, volume_deletions};

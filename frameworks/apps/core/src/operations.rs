@@ -19,7 +19,6 @@
 
 mod data;
 mod destination;
-mod error;
 mod operation;
 mod parts;
 mod plan;
@@ -53,7 +52,6 @@ use mezzo_proto::v1::TaskStatus;
 use mezzo_types::{AgentId, Now};
 
 use self::data::{Data, check_availability, check_certainty};
-pub use self::error::OperationError;
 use self::operation::RunningOperation;
 pub(crate) use self::parts::{Parts, View};
 pub use self::plan::{OperationPlan, OperationRequest};
@@ -61,18 +59,17 @@ use self::plan::{PlannedOperation, Planner, settings_of};
 use self::schedules::{BackupRecord, Schedules};
 use self::set_work::{Purpose, SetWork};
 use self::storages::Storages;
-pub use self::transfer::TransferError;
 use self::turns::Turns;
 use self::wait::OperationWait;
 use self::work::Work;
-use crate::catalog::within;
 use crate::chronicle::operations as chronicle;
-use crate::cluster::InstanceEngine;
+use crate::index::within;
 use crate::offer::Offer;
+use crate::reservation_id::InstanceEngine;
 use crate::round::Round;
 use crate::store::{Snapshot, Store, Table};
 use crate::timers::Timer;
-use crate::{Error, StopAnswer, StopCheck};
+use crate::{Error, OperationError, StopAnswer, StopCheck};
 
 /// Time for which clients can read the result of an operation.
 const RETENTION: Duration = Duration::from_secs(3600);

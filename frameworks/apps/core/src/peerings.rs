@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use mezzo_apps_model::{App, PEERINGS_MAX, PathId, Timestamp};
 
-use crate::catalog::within;
+use crate::index::within;
 use crate::{Instance, InstanceId};
 
 /// The apps that have segments, or tasks with segments.

@@ -1,71 +1,34 @@
 //! Plans: the new definitions of a change, and the order in which the apps adopt them.
 
-mod aliases;
-mod basis;
-mod built_images;
 mod carry_over;
-mod draft;
-mod harms;
 mod images;
-mod lost_access;
-mod mount_error;
-mod mounts;
-mod order;
-mod ownership;
-mod project_return;
 mod release;
 mod removal;
 mod secrets;
-mod validation;
-mod volume_effects;
 
-use std::collections::BTreeMap;
-use std::fmt;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use mezzo_apps_model::{App, PathId, Timestamp};
 use mezzo_harms::{Confirmation, Harm};
-use mezzo_types::Uuid16;
 use serde::{Deserialize, Serialize};
 
-pub(crate) use basis::Basis;
-pub(crate) use built_images::MissingImage;
 pub(crate) use carry_over::{CarriedService, CarryOver};
-pub(crate) use draft::Draft;
-pub(crate) use harms::{Harms, only_restarts};
-pub(crate) use images::ImageChoice;
+pub(crate) use images::MissingImage;
 pub use images::{FoundImage, FoundImages, ImageQuery, ImageQuestion};
-pub(crate) use lost_access::{LostAccess, separations};
-use mount_error::MountError;
-pub(crate) use mounts::ProjectMounts;
-pub(crate) use order::add_conditions;
-pub(crate) use project_return::ProjectReturn;
-pub(crate) use release::ReleasePlan;
+pub(crate) use release::{Reaction, ReleasePlan};
 pub(crate) use removal::Removal;
-use secrets::SecretRule;
+pub(crate) use secrets::SecretRule;
 pub use secrets::{FoundSecrets, SecretQuery};
-pub(crate) use volume_effects::VolumeEffects;
 
-use crate::catalog::{NewApps, VersionCache};
-use crate::workload::Awaited;
-use crate::{Error, GroupSettings, InstanceId, VolumeRecord};
+use crate::{DeploymentId, Error, InstanceId, VolumeRecord, tenant};
 
-/// The id of a deployment, written as a UUID.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct DeploymentId(pub(crate) [u8; 16]);
+/// Releases of other apps, by their `lastConfigChangeAt`. `None` stands for the end of a removed
+/// app.
+pub(crate) type Awaited = BTreeMap<PathId, Option<Timestamp>>;
 
-impl DeploymentId {
-    /// Parses a UUID.
-    pub fn parse(text: &str) -> Option<DeploymentId> {
-        Uuid16::parse(text).map(|uuid| DeploymentId(uuid.0))
-    }
-}
-
-impl fmt::Display for DeploymentId {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        Uuid16(self.0).fmt(formatter)
-    }
-}
+/// New definitions by id. `None` removes an app.
+pub(crate) type NewApps<'a> = BTreeMap<&'a PathId, Option<&'a App>>;
 
 /// A validated change.
 #[derive(Clone, Debug, Default)]
@@ -122,10 +85,19 @@ pub struct Transition {
     pub(crate) restores: Option<Timestamp>,
     /// The releases that a new release waits for. The workload stores them.
     pub(crate) after: Awaited,
-    /// True if the app or job runs again, because the [`Basis`] of its completion no longer exists.
+    /// True if the app or job runs again, because a dependency or a volume has changed.
     pub(crate) repeats: bool,
     /// True if a new release is judged by its responses. Requests to `/v2` are exempt.
     pub(crate) checks_responses: bool,
+}
+
+/// The settings that a group applies to all apps below it.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct GroupSettings {
+    /// Apps and groups that are deployed first.
+    pub dependencies: BTreeSet<PathId>,
+    /// True if the apps must use the name of this top-level group as their role.
+    pub enforce_role: bool,
 }
 
 /// The settings of a group before and after a change; `None` if the group does not exist.
@@ -276,6 +248,14 @@ impl Plan {
         !self.is_rollback()
     }
 
+    /// Returns the root group for a plan that changes the apps of several tenants.
+    pub(crate) fn tenant(&self) -> PathId {
+        let mut tenants = self.apps.keys().map(tenant::of_app);
+        let first = tenants.next().or_else(|| self.groups.keys().next().map(tenant::of_group));
+        let first = first.unwrap_or_default();
+        if tenants.all(|tenant| tenant == first) { first } else { PathId::root() }
+    }
+
     /// Returns whether the plan undoes a running deployment, which needs no force.
     pub fn is_rollback(&self) -> bool {
         self.reverts.is_some()
@@ -301,55 +281,5 @@ impl Transition {
     /// Returns the versions of `old`, `new` and `stable`.
     pub(crate) fn versions(&self) -> [Option<Timestamp>; 3] {
         [&self.old, &self.new, &self.stable].map(|app| app.as_ref().map(|app| app.version))
-    }
-}
-
-/// The stored form of a [`Plan`]. Removals begin with the plan, so the instances store the fate of
-/// their volumes.
-#[derive(Serialize, Deserialize)]
-pub(crate) struct PlanRecord {
-    id: DeploymentId,
-    version: Timestamp,
-    apps: Vec<(PathId, [Option<Timestamp>; 3])>,
-    groups: BTreeMap<PathId, GroupTransition>,
-    steps: Vec<Vec<Action>>,
-    reverts: Option<DeploymentId>,
-    #[serde(default)]
-    restores: BTreeMap<PathId, Timestamp>,
-}
-
-impl PlanRecord {
-    pub fn of(plan: &Plan) -> PlanRecord {
-        let Plan { id, version, apps, groups, steps, reverts, .. } = plan.clone();
-        let restores =
-            apps.iter().filter_map(|(id, app)| Some((id.clone(), app.restores?))).collect();
-        let apps = apps.into_iter().map(|(id, transition)| (id, transition.versions())).collect();
-        PlanRecord { id, version, apps, groups, steps, reverts, restores }
-    }
-
-    /// Leaves out the apps whose versions are unreadable. They are held, and the other apps
-    /// continue.
-    pub fn restore(self, cache: &mut VersionCache) -> Plan {
-        let PlanRecord { id, version, apps, groups, steps, reverts, restores } = self;
-        let mut plan = Plan { id, version, groups, steps, reverts, ..Plan::default() };
-        for (id, versions) in apps {
-            let apps =
-                versions.map(|version| version.map(|version| cache.get(&id, version)).transpose());
-            // The record of a rollback may lack `restores`, which has a default.
-            let restores = match restores.get(&id) {
-                None if reverts.is_some() => Some(version),
-                named => named.copied(),
-            };
-
-            // A version that could not read this plan may have changed the app since.
-            if let [Ok(old), Ok(new), Ok(stable)] = apps
-                && new.as_deref().map(App::config_version) == cache.current_release(&id)
-            {
-                plan.apps
-                    .insert(id, Transition { old, new, stable, restores, ..Transition::default() });
-            }
-        }
-
-        plan.only(|id| plan.apps.contains_key(id))
     }
 }

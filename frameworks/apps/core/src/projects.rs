@@ -22,10 +22,10 @@ use mezzo_apps_model::project::{Outcome, Release, ReleaseId, ReleaseKind, Releas
 use mezzo_apps_model::{App, PathId, Timestamp};
 
 use history::{ReleaseHistory, SUCCESSES_MIN};
-pub(crate) use record::{Reaction, ReleaseRecord};
+pub(crate) use record::ReleaseRecord;
 pub(crate) use undo::{Before, Undo};
 
-use crate::plan::ReleasePlan;
+use crate::plan::{Reaction, ReleasePlan};
 use crate::store::{Snapshot, Store, Table};
 use crate::workload::Workload;
 use crate::workloads::Workloads;

@@ -10,8 +10,8 @@ use mezzo_proto::v1;
 use mezzo_toolkit::{AgentProfile, Mismatch, Rejections};
 use mezzo_types::AgentId;
 
-use crate::cluster::InstanceEngine;
 use crate::quota::FIRST_CHECK_DELAY;
+use crate::reservation_id::InstanceEngine;
 use crate::round::Round;
 use crate::timers::Timer;
 

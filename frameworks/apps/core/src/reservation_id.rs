@@ -104,3 +104,5 @@ impl TryFrom<String> for ReservationId {
         text.parse()
     }
 }
+
+pub(crate) type InstanceEngine = mezzo_instances::Engine<PathId, ReservationId>;

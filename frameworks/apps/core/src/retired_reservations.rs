@@ -5,13 +5,9 @@
 
 use std::collections::BTreeMap;
 
-use mezzo_apps_volumes::Volumes;
-
-use crate::cluster::Cluster;
-use crate::offer::Offer;
+use crate::InstanceId;
+use crate::reservation_id::InstanceEngine;
 use crate::store::{Snapshot, Store, Table};
-use crate::workloads::Workloads;
-use crate::{Goal, InstanceId};
 
 /// The role of each reservation that may still have more than its volumes.
 #[derive(Default)]
@@ -19,54 +15,40 @@ pub(crate) struct RetiredReservations {
     roles: BTreeMap<InstanceId, String>,
 }
 
-pub(crate) fn restore(snapshot: &mut Snapshot, cluster: &mut Cluster) {
-    for (id, role) in snapshot.read(Table::RetiredReservations) {
-        track(id, role, cluster);
+impl RetiredReservations {
+    pub fn restore(&mut self, snapshot: &mut Snapshot, engine: &mut InstanceEngine) {
+        for (id, role) in snapshot.read(Table::RetiredReservations) {
+            self.track(id, role, engine);
+        }
     }
-}
 
-/// Frees the resources beside the kept volumes of a former instance, once they are offered.
-pub(crate) fn add(id: InstanceId, role: String, store: &mut Store, cluster: &mut Cluster) {
-    store.put(Table::RetiredReservations, &id, &(&id, &role));
-    track(id, role, cluster);
-}
+    /// Asks for the offers that have the reservation of a former instance.
+    pub fn add(
+        &mut self,
+        id: InstanceId,
+        role: String,
+        store: &mut Store,
+        engine: &mut InstanceEngine,
+    ) {
+        store.put(Table::RetiredReservations, &id, &(&id, &role));
+        self.track(id, role, engine);
+    }
 
-/// Needs no demand, because the master offers each agent that has unused reservations of the role.
-fn track(id: InstanceId, role: String, cluster: &mut Cluster) {
-    cluster.engine.demands.add_waiter(&role);
-    cluster.retired.roles.insert(id, role);
-}
+    /// Needs no demand, because the master offers each agent that has unused reservations of the
+    /// role.
+    fn track(&mut self, id: InstanceId, role: String, engine: &mut InstanceEngine) {
+        engine.demands.add_waiter(&role);
+        self.roles.insert(id, role);
+    }
 
-/// Shrinks the offered reservations. A later offer shows that nothing is left to free.
-pub(crate) fn use_offers(
-    role: &str,
-    offers: &mut [Offer],
-    workloads: &Workloads,
-    store: &mut Store,
-    cluster: &mut Cluster,
-    volumes: &Volumes,
-) {
-    let of_role = cluster.retired.roles.iter().filter(|(_, own)| *own == role);
-    for id in Vec::from_iter(of_role.map(|(id, _)| id.clone())) {
-        // The volumes are kept only when their task has ended.
-        if workloads.instance(&id).is_some_and(|old| old.goal == Goal::Replaced) {
-            continue;
-        }
+    pub fn of_role(&self, role: &str) -> Vec<InstanceId> {
+        self.roles.iter().filter(|(_, own)| *own == role).map(|(id, _)| id.clone()).collect()
+    }
 
-        // A user may have deleted the volumes, or adopted a task that has them.
-        let mut is_done = volumes.left_by(&id).is_none();
-
-        if !is_done && let Some(offer) = offers.iter_mut().find(|own| own.owners().contains(&id)) {
-            let reservation = cluster.reservation(&id);
-            let unused = reservation.unused(offer.pool());
-            is_done = unused == unused.persistent_volumes();
-            offer.change_reservation(|pool| reservation.free(pool));
-        }
-
-        if is_done {
-            cluster.retired.roles.remove(&id);
-            store.delete(Table::RetiredReservations, &id);
-            cluster.engine.demands.remove_waiter(role);
+    pub fn remove(&mut self, id: &InstanceId, store: &mut Store, engine: &mut InstanceEngine) {
+        if let Some(role) = self.roles.remove(id) {
+            store.delete(Table::RetiredReservations, id);
+            engine.demands.remove_waiter(&role);
         }
     }
 }

@@ -15,6 +15,7 @@ mod domains;
 mod effects;
 mod holds;
 mod images;
+mod impact;
 mod invariants;
 mod inventory;
 mod members;
@@ -41,29 +42,29 @@ use mezzo_journal::Journal;
 use mezzo_types::Now;
 
 use self::autoscaling::Measured;
+pub use self::impact::harms_of_removing_secret;
 use crate::built_images::BuiltImages;
 use crate::catalog::VersionCache;
 use crate::chronicle::{changes, failures};
-use crate::cluster::{Cluster, InstanceEngine};
+use crate::cluster::Cluster;
 use crate::deployments::Deployments;
 use crate::gangs::reservation::GangReservation;
 use crate::gangs::run_queue::{RunQueue, WaitingRuns};
 use crate::inspection::Inspection;
 use crate::last_restore::LastRestore;
 use crate::operations::{Operations, Parts, View};
-use crate::plan::{Basis, Draft};
+use crate::planner::Draft;
 use crate::projects::Projects;
 use crate::queue::Queue;
+use crate::reservation_id::InstanceEngine;
 use crate::round::Round;
 use crate::sets::{self, Sets};
 use crate::store::{Store, Table};
 use crate::timers::Timer;
 use crate::wakeups::Wakeups;
-use crate::workload::{CommitAnswer, DeploymentProgress, Workload};
+use crate::workload::{Basis, CommitAnswer, DeploymentProgress, Workload};
 use crate::workloads::Workloads;
-use crate::{
-    Catalog, Config, Effect, Input, Listing, RestoreError, retired_reservations, volume_deletions,
-};
+use crate::{Catalog, Config, Effect, Input, Listing, RestoreError, volume_deletions};
 
 /// The state of the leading scheduler.
 pub struct Scheduler {
@@ -111,7 +112,7 @@ impl Scheduler {
         volume_deletions::restore(&mut snapshot, &mut round.store, &mut engine);
         let mut volumes = snapshot.volumes(&mut round.store);
         let mut cluster = Cluster::new(engine, LastRestore::read(&mut snapshot));
-        retired_reservations::restore(&mut snapshot, &mut cluster);
+        cluster.retired.restore(&mut snapshot, &mut cluster.engine);
         let was_restored = from_backup || cluster.last_restore.time().is_some();
         images.restore(now, &mut snapshot, was_restored, &mut round.store);
         for app in snapshot.read::<PathId>(Table::Holds) {
@@ -309,7 +310,7 @@ impl Scheduler {
         let Scheduler { round, cluster: Cluster { engine, .. }, images, .. } = self;
         round
             .poll_changes(engine.is_subscribed())
-            .or_else(|| images.poll_effect())
+            .or_else(|| images.poll_effect().map(Effect::from))
             .or_else(|| engine.demands.poll_list(round.now).map(Effect::Call))
             .or_else(|| round.poll_queued(|now, effects| engine.flush(now, effects)))
     }

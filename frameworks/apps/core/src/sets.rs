@@ -28,9 +28,9 @@ pub(crate) use set::VolumeSet;
 use user::User;
 
 use crate::built_images::ImageView;
-use crate::cluster::{Cluster, InstanceEngine};
+use crate::cluster::Cluster;
 use crate::offer::Offer;
-use crate::reservation_id::ReservationId;
+use crate::reservation_id::{InstanceEngine, ReservationId};
 use crate::rooms::{RoomId, Rooms, Size};
 use crate::round::Round;
 use crate::store::Store;
@@ -254,7 +254,7 @@ impl Sets {
         let (project, user) = self.user(id)?;
         let app = user.releases.first()?;
         let set = app.volume_keys(index).first().and_then(|key| project.set_of(key));
-        Some((app, set.filter(|_| user.indexes.contains(&index))))
+        Some((app, if user.indexes.contains(&index) { set } else { None }))
     }
 
     /// Returns the apps that mount the name, or would mount it at their next start.

@@ -8,16 +8,20 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt::Display;
 
-use mezzo_apps_model::PathId;
+use mezzo_apps_model::{PathId, Timestamp};
 use mezzo_apps_volumes::{RecordChange, Volumes};
 use mezzo_journal::Journal;
 use mezzo_limits::Shares;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use sha2::{Digest, Sha256};
 
+use crate::encoding::encode;
 use crate::migrations::{FORMAT, FORMAT_KEY};
-use crate::{Batch, Config, InstanceId, RestoreError, tenant};
+use crate::{Config, InstanceId, tenant};
+
+/// Keys with their new values, or with `None` to delete them. If a key occurs twice, its last entry
+/// counts.
+pub type Batch = Vec<(String, Option<Vec<u8>>)>;
 
 /// Prefix of the write-ahead log. An empty value stands for a deletion.
 const STAGED: &str = "staged/";
@@ -391,11 +395,15 @@ fn size((key, value): &(String, Option<Vec<u8>>)) -> usize {
     ENTRY_BYTES + key.len() + value.as_ref().map_or(0, Vec::len)
 }
 
-/// Returns the name of a record about a text that may be longer than a key, or contain '#'.
-pub(crate) fn hashed_name(text: impl Display) -> String {
-    hex::encode(Sha256::digest(text.to_string()))
-}
-
-pub(crate) fn encode(record: &impl Serialize) -> Vec<u8> {
-    serde_json::to_vec(record).expect("the keys of all maps in records are texts or numbers")
+/// The reason why the stored records cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub enum RestoreError {
+    #[error(transparent)]
+    Newer(#[from] mezzo_format::NewerFormat),
+    #[error("could not read the record '{key}'; a newer version of Mezzo may have written it")]
+    Unreadable { key: String, source: serde_json::Error },
+    #[error(
+        "version {1} of '{0}' is in use but not stored; restore the masters from a backup, which loses all later changes"
+    )]
+    MissingVersion(PathId, Timestamp),
 }

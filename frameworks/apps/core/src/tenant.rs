@@ -8,8 +8,6 @@ use mezzo_apps_model::PathId;
 use mezzo_apps_model::backup::DataSet;
 use mezzo_types::top_level_role;
 
-use crate::Plan;
-
 pub(crate) fn of_app(app: &PathId) -> PathId {
     app.top_level_group().unwrap_or_default()
 }
@@ -25,12 +23,4 @@ pub(crate) fn of_role(role: &str) -> PathId {
 
 pub(crate) fn of_set(set: &DataSet) -> PathId {
     if set.of_project { of_group(&set.owner) } else { of_app(&set.owner) }
-}
-
-/// Returns the root group for a plan that changes the apps of several tenants.
-pub(crate) fn of_plan(plan: &Plan) -> PathId {
-    let mut tenants = plan.apps.keys().map(of_app);
-    let first = tenants.next().or_else(|| plan.groups.keys().next().map(of_group));
-    let first = first.unwrap_or_default();
-    if tenants.all(|tenant| tenant == first) { first } else { PathId::root() }
 }

@@ -20,17 +20,12 @@
 //! The trial sees no maintenance windows, no files of images or agents, and no options of volume
 //! drivers.
 
-mod app_usage;
 mod findings;
-mod gang;
-mod gang_misfit;
-mod listing;
 mod misfit;
-mod relief;
+pub(crate) mod relief;
 mod relocation;
 mod service;
 mod step;
-mod waiter;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -39,19 +34,14 @@ use mezzo_apps_volumes::Volumes;
 use mezzo_toolkit::{ListedAgent, Mismatch};
 use mezzo_types::{AgentId, NetworkMode, Quantities, Resources};
 
-pub(crate) use app_usage::AppUsage;
 use findings::{ObstacleCause, TrialFindings};
-pub(crate) use gang::{GangTrial, Places, gang_has_victims};
-pub(crate) use gang_misfit::GangMisfit;
-pub use listing::Listing;
 use misfit::{Closest, Misfit};
 use relief::Relief;
-pub(crate) use relief::role_of_gang;
 pub(crate) use relocation::without_room_elsewhere;
 pub(crate) use service::PlannedApp;
 use step::{Step, StepKind};
-pub(crate) use waiter::{WaitVerdict, WaiterTrial};
 
+use crate::Listing;
 use crate::built_images::ImageView;
 use crate::cluster::Cluster;
 use crate::offer::Offer;
@@ -64,9 +54,10 @@ use crate::sets::{Placements, VolumeSet, check_agent};
 /// meanwhile. A search ends at the first agent that fits, so only misfits visit all agents. At the
 /// limit, a dry run accepts the remaining apps with a warning, and a reserving gang gives way as if
 /// they would fit.
-const CHECKS_MAX: usize = 20_000;
+pub(crate) const CHECKS_MAX: usize = 20_000;
 
-const UNAVAILABLE: Mismatch = Mismatch::Policy("the agent is deactivated or does not answer");
+pub(crate) const UNAVAILABLE: Mismatch =
+    Mismatch::Policy("the agent is deactivated or does not answer");
 
 /// The resources that a trial imagines an agent to offer.
 #[derive(Clone, Copy, PartialEq)]
@@ -390,7 +381,7 @@ impl<'a> Trial<'a> {
     }
 }
 
-fn is_available(agent: &ListedAgent, cluster: &Cluster) -> bool {
+pub(crate) fn is_available(agent: &ListedAgent, cluster: &Cluster) -> bool {
     let condition = cluster.engine.conditions().get(&agent.id);
     agent.is_active && condition.suspicion.is_none() && !cluster.is_evacuating(&agent.id)
 }

@@ -4,8 +4,7 @@ use mezzo_apps_volumes::{Destruction, Volumes};
 use mezzo_instances::Deletion;
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::InstanceEngine;
-use crate::reservation_id::ReservationId;
+use crate::reservation_id::{InstanceEngine, ReservationId};
 use crate::store::{Snapshot, Store, Table};
 use crate::{InstanceId, VolumeId, tenant};
 

@@ -42,7 +42,7 @@ pub(crate) fn within(
     for resource in resources {
         let instance = resource.reservation().and_then(|id| workloads.instance(&id));
         // Among the candidates, only the instance's own volumes have a user.
-        let user = instance.filter(|_| volumes.conflict(resource).is_some());
+        let user = volumes.conflict(resource).and(instance);
         let users = Vec::from_iter(user.map(|own| own.id.app.clone()));
         listed.extend(describe(
             resource,

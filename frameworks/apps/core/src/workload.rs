@@ -2,16 +2,16 @@
 //! effect, stops surplus instances, and reports the missing instances to the launch queue.
 
 mod adoption;
+mod basis;
 mod conditions;
-mod declined_offers;
+mod crashes;
 mod delays;
 mod demands;
 mod evacuation;
 mod external_volumes;
 mod failed_starts;
 mod failures;
-mod gang_attempt;
-mod gang_wait;
+pub(crate) mod gang;
 mod growth;
 mod instances;
 mod launch;
@@ -42,6 +42,7 @@ mod watched_tasks;
 use std::sync::Arc;
 use std::time::Duration;
 
+use gang::attempt;
 use mezzo_apps_model::api::{RunCommand, RunState};
 use mezzo_apps_model::routing::{Counts, Sample};
 use mezzo_apps_model::{App, Job, OneOff, PathId, Promote, Timestamp};
@@ -52,14 +53,15 @@ use mezzo_toolkit::Placement;
 use mezzo_types::Now;
 use serde::{Deserialize, Serialize};
 
-pub(crate) use conditions::Awaited;
+pub(crate) use basis::{Basis, BasisPart};
+pub(crate) use crashes::last_failure;
 use delays::DelayChange;
 pub(crate) use demands::{PLACE_DEMANDS_MAX, may_preempt_anywhere};
 use failed_starts::FailedStarts;
 pub use failures::Failure;
 use failures::Failures;
-use gang_attempt::{GangAttempt, Sequel};
-use gang_wait::GangWait;
+use gang::attempt::{GangAttempt, Sequel};
+use gang::wait::GangWait;
 use instances::Instances;
 pub(crate) use launch::{LaunchOrder, check_machine};
 use launch_checks::LaunchChecks;
@@ -69,7 +71,6 @@ use quota::QuotaState;
 use rebalance::Rebalancing;
 use releases::{Releases, ReleasesRecord};
 use replacements::Replacements;
-pub(crate) use report::counted;
 use response_check::ResponseCheck;
 use rollout::Capacity;
 pub(crate) use rollout::min_healthy_in_update;
@@ -84,9 +85,9 @@ pub(crate) use tasks::CommitAnswer;
 use crate::autoscaler::Autoscaler;
 use crate::built_images::ImageView;
 use crate::catalog::VersionCache;
-use crate::cluster::{Cluster, InstanceEngine};
+use crate::cluster::Cluster;
 use crate::peerings::Peerings;
-use crate::plan::Basis;
+use crate::reservation_id::InstanceEngine;
 use crate::round::Round;
 use crate::store::{Store, Table};
 use crate::timers::{AppTimer, Timer};
@@ -691,7 +692,7 @@ impl Workload {
         cluster: &mut Cluster,
         volumes: &mut Volumes,
     ) {
-        for id in gang_attempt::lost_ranks(&self.instances) {
+        for id in attempt::lost_ranks(&self.instances) {
             self.give_up(&id, round, cluster, volumes);
         }
 
@@ -704,13 +705,13 @@ impl Workload {
         let is_whole = match &self.record.attempt {
             Some(attempt) => attempt.is_whole(&self.record.runs, &self.instances),
             // The record of the attempt was unreadable.
-            None => self.instances().all(gang_attempt::is_live),
+            None => self.instances().all(attempt::is_live),
         };
         if is_whole {
             return;
         }
 
-        gang_attempt::stop_ranks(&mut self.instances, round, cluster, volumes);
+        attempt::stop_ranks(&mut self.instances, round, cluster, volumes);
         if self.instances().next().is_some() {
             self.gang_wait.note_teardown(&self.instances.target().app.id, round);
         } else if let Some(attempt) = self.record.attempt.take() {

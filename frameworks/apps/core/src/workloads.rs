@@ -6,8 +6,9 @@ use std::sync::Arc;
 use mezzo_apps_model::{App, PathId, Timestamp};
 use mezzo_apps_volumes::Volumes;
 
-use crate::catalog::{VersionCache, holders, within};
+use crate::catalog::VersionCache;
 use crate::cluster::Cluster;
+use crate::index::{holders, within};
 use crate::instance::InstanceRecord;
 use crate::peerings::Peerings;
 use crate::round::Round;
@@ -43,7 +44,7 @@ impl Workloads {
         });
 
         snapshot.load(Table::Instances, |record: InstanceRecord| {
-            let instance = record.restore(versions)?;
+            let instance = record.restore(|id, version| versions.get(id, version))?;
             workloads.get_or_create(&instance.app).restore_instance(instance, cluster, volumes);
             Ok(())
         });
@@ -157,7 +158,7 @@ impl Workloads {
     }
 
     /// Returns whether an app that is complete fulfils an entry of
-    /// [`Awaited`](crate::workload::Awaited).
+    /// [`Awaited`](crate::plan::Awaited).
     pub fn fulfils(&self, id: &PathId, release: Option<Timestamp>) -> bool {
         let Some(release) = release else { return true };
         let releases = self.get(id).map(Workload::releases);

@@ -115,7 +115,7 @@ impl VolumeId {
 
 /// Returns the key in the [name](VolumeId::record_name) of a view's record.
 pub(crate) fn key_of_record(name: &str) -> Option<VolumeKey> {
-    let (project, rest) = name.split_once('@').filter(|_| name.starts_with('/'))?;
+    let (project, rest) = name.split_once('@').filter(|(project, _)| project.starts_with('/'))?;
     let (_uuid, name) = rest.split_once('@')?;
     decode_name(project.parse().ok()?, name)
 }

@@ -170,7 +170,11 @@ impl VolumeTable {
     /// Fails if the records cannot tell which volumes have the selected names.
     pub fn check_certainty(&self, selector: &Selector) -> Result<(), VolumeRefusal> {
         if selector.has_views() {
-            return selector.keys.iter().try_for_each(|key| self.check_view(key));
+            return selector
+                .keys
+                .iter()
+                .find_map(|key| self.check_view(key).err())
+                .map_or(Ok(()), Err);
         }
 
         let named = selector.keys.iter().flat_map(|key| self.with_name(Attachment::Resource, key));

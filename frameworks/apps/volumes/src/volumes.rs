@@ -653,8 +653,10 @@ impl Volumes {
     /// Takes the names from the losers, whose data stays, and gives them to the chosen volumes.
     pub fn replace(&mut self, grant: Grant<Replacing>, open_restore: Option<Timestamp>) {
         let Replacing { selector, losers, chosen } = grant.of;
-        for key in selector.keys.iter().filter(|_| selector.has_views()) {
-            self.table.discard_unreadable(key);
+        if selector.has_views() {
+            for key in &selector.keys {
+                self.table.discard_unreadable(key);
+            }
         }
         for id in &losers {
             self.table.edit(id, |volume| {

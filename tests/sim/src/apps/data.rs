@@ -33,7 +33,7 @@ const FAULT_PAUSE_MAX_NS: u64 = 140_000 * MS;
 const CLIENT_INTERVAL_NS: u64 = 1_000 * MS;
 /// Time between two attempts to bring the apps back.
 const REPAIR_PAUSE_NS: u64 = 60_000 * MS;
-/// Number of these attempts. Their time exceeds the longest backoff, and each limit of an operation.
+/// Number of these attempts. They outlast the longest backoff, and each limit of an operation.
 const REPAIRS_MAX: usize = 70;
 
 /// A request, or a fault that tier 1 lacks.

@@ -7,7 +7,7 @@ use std::fmt;
 
 use mezzo_apps_model::LoadMetric;
 
-use crate::workload::counted;
+use crate::words::counted;
 
 /// Number of instances that a step may add to a small app. A larger app may double. Only working
 /// instances count, so an app that cannot start its instances does not climb to its maximum.

@@ -7,7 +7,8 @@ use mezzo_types::{AgentId, Now};
 
 use super::calls::{Calls, ImageAnswer, ImageCall, ImageWork};
 use super::directory::{AgentChange, AgentDirectory};
-use crate::store::{Snapshot, Store, Table, hashed_name};
+use crate::encoding::hashed_name;
+use crate::store::{Snapshot, Store, Table};
 use crate::timers::Timers;
 
 /// Time between two lists of a holder's images. Only a list shows that a copy is damaged.

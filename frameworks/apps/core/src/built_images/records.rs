@@ -10,7 +10,8 @@ use mezzo_types::{AgentId, top_level_role};
 use serde::{Deserialize, Serialize};
 
 use super::{ImageError, StoredImage};
-use crate::store::{Snapshot, Store, Table, encode, hashed_name};
+use crate::encoding::{encode, hashed_name};
+use crate::store::{Snapshot, Store, Table};
 use crate::{index, tenant};
 
 /// Number of images of a top-level role. It allows 100 apps with 50 versions each. At the limit,

@@ -5,6 +5,7 @@ use std::ops::RangeInclusive;
 
 use mezzo_apps_model::{App, PathId, VipHost};
 
+use crate::index::holders;
 use crate::tenant;
 
 /// Number of names within segments that take as much of a tenant's share as one stable address.
@@ -98,12 +99,4 @@ pub(crate) fn stable_addresses(app: &App) -> usize {
     let hosts = BTreeSet::from_iter(app.vips().map(|vip| vip.host));
     let names: usize = app.mezzo.segment_names.values().map(BTreeSet::len).sum();
     hosts.len() + usize::from(app.has_stable_address()) + names / NAMES_PER_ADDRESS
-}
-
-pub(crate) fn holders<K: Ord + Clone>(
-    claims: &BTreeSet<(K, PathId)>,
-    key: K,
-) -> impl Iterator<Item = &PathId> {
-    let following = claims.range((key.clone(), PathId::root())..);
-    following.map_while(move |(claimed, app)| (*claimed == key).then_some(app))
 }

@@ -11,49 +11,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
-use mezzo_apps_model::{PathId, is_host_name};
-use mezzo_types::{RoleError, is_same_or_subrole, validate_role};
+use mezzo_apps_model::is_host_name;
+use mezzo_types::{is_same_or_subrole, validate_role};
 use serde::{Deserialize, Serialize};
 
-use super::routes::{Claim, RouteError};
+use super::routes::RouteError;
+use crate::claim::DOMAINS_MAX;
 use crate::store::{Snapshot, Store, Table};
-
-/// Maximum number of assigned domains and ports, which keeps their records below 2 MiB.
-const DOMAINS_MAX: usize = 1000;
+use crate::{Claim, DomainError};
 
 /// Names that lead to the masters in every cluster.
 const MASTER_ALIASES: [&str; 3] = ["leader.mesos", "master.mesos", "master.mezzo"];
-
-/// The reason why the owner of a domain, host or TCP port cannot change.
-#[derive(Debug, thiserror::Error)]
-pub enum DomainError {
-    #[error(
-        "invalid name '{0}': must be a TCP port such as :5432, or a host name in lower case without a wildcard, such as shop.example.org"
-    )]
-    Name(String),
-    #[error(
-        "invalid domain '{0}': must be a host name in lower case without the wildcard, such as apps.example.org"
-    )]
-    Wildcard(String),
-    #[error(transparent)]
-    Role(#[from] RoleError),
-    #[error(
-        "At most {DOMAINS_MAX} domains and ports can be assigned; remove a domain, or assign a parent domain instead"
-    )]
-    TooMany,
-    #[error("'{0}' is not assigned to a role")]
-    Unassigned(String),
-    #[error("No role has a claim to '{0}'")]
-    Unclaimed(Claim),
-    #[error(
-        "'{claim}' leads to the app '{app}', whose clients would fail; --force removes its routes from all apps ({apps} in total)"
-    )]
-    InUse { claim: Claim, app: PathId, apps: usize },
-    #[error(
-        "The role '{role}' would lose its claim to '{claim}' ({claims} lost in total): its routes keep working, but no update or rollback can bring back a removed route; assign that name to '{role}' first, or confirm with --force"
-    )]
-    Displaces { claim: Claim, role: String, claims: usize },
-}
 
 #[derive(Serialize, Deserialize)]
 struct DomainRecord {

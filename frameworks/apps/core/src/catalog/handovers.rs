@@ -12,11 +12,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use mezzo_apps_model::{PathId, Route, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use super::{Address, Catalog, Claim};
-use crate::Plan;
+use super::Catalog;
+use crate::address::Address;
+use crate::plan::Awaited;
 use crate::round::Round;
 use crate::store::{Snapshot, Store, Table};
-use crate::workload::Awaited;
+use crate::{Claim, Plan};
 
 type Addresses = BTreeMap<PathId, Vec<Address>>;
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use mezzo_apps_model::{App, Timestamp};
 use mezzo_builds::BuiltImage;
 
-use crate::store::encode;
+use crate::encoding::encode;
 
 /// Size of an app's versions above which the oldest are dropped. It keeps an app within 50 KiB of
 /// memory. The group versions that contain a dropped version are dropped too.

@@ -17,18 +17,18 @@ use mezzo_apps_model::routing::{RESERVED_PORTS, RouterSettings};
 use mezzo_apps_model::{App, LabelRoutes, PathId, Route, RouteKey, Timestamp};
 use serde::{Deserialize, Serialize};
 
-pub use self::claims::Claim;
 pub(crate) use self::error::RouteError;
 use self::ledger::Ledger;
-pub(crate) use self::review::{NewApps, RouteVerdict};
+pub(crate) use self::review::RouteVerdict;
 use self::switches::Switches;
 pub(crate) use self::switches::covers;
-use super::Address;
-use super::claims::holders;
-use super::{Catalog, within};
+use super::Catalog;
+use crate::address::Address;
+use crate::index::{holders, within};
+use crate::plan::NewApps;
 use crate::round::Round;
 use crate::store::{Snapshot, Store, Table};
-use crate::{Config, Plan};
+use crate::{Claim, Config, Plan};
 
 /// The decision about the labels of one version of an app.
 #[derive(PartialEq, Serialize, Deserialize)]

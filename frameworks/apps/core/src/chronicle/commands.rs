@@ -9,7 +9,7 @@ use mezzo_journal::{Kind, Note, Subject, SubjectKind};
 use super::subject_of;
 use crate::deployments::Deployments;
 use crate::round::Round;
-use crate::workload::counted;
+use crate::words::counted;
 use crate::{Catalog, Command, InstanceId, VolumeId};
 
 /// The description of a command that has not been carried out yet.

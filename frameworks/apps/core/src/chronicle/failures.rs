@@ -5,10 +5,10 @@ use mezzo_apps_model::api::RunState;
 use mezzo_journal::{Health, Journal, Kind, Note, Outages};
 
 use super::subject_of;
-use crate::cluster::InstanceEngine;
 use crate::projects::ReleaseRecord;
+use crate::reservation_id::InstanceEngine;
 use crate::round::Round;
-use crate::workload::{RunNews, Workload};
+use crate::workload::{RunNews, Workload, last_failure};
 
 /// A problem that an app can have beside its outage.
 #[derive(Clone, Copy)]
@@ -100,16 +100,6 @@ fn health_while_down(
 
     let is_rolling = is_deploying && !releases.conditions.are_limiting();
     if is_rolling || engine.holds.contains(&app.id) { Health::Starting } else { Health::Down }
-}
-
-/// Counts the app's last failure as a crash of the instance `index`.
-pub(crate) fn report_crash(workload: &Workload, index: u32, round: &mut Round) {
-    let id = workload.id();
-    let members = workload.desired() as usize;
-    let summary = format!("crashed{}", last_failure(workload));
-    let note = Note::new(subject_of(workload.app()), Kind::Crash, summary)
-        .hint(format!("mezzo app logs {id} --failed"));
-    round.outages.crashed(round.now, note, index.to_string(), members, &mut round.journal);
 }
 
 /// Begins or updates an outage. `state` is the app's explanation.
@@ -220,11 +210,4 @@ pub(crate) fn end_all(id: &PathId, round: &mut Round) {
     end_for_job(id, resolution, round);
     Problem::Release.end(id, resolution, round);
     round.outages.forget(round.now, id.as_str(), resolution, &mut round.journal);
-}
-
-fn last_failure(workload: &Workload) -> String {
-    let Some(failure) = workload.last_failure() else { return String::new() };
-    // An agent refuses launches on an overfilled volume, but the journal hides their causes.
-    let cause = workload.disk_excess().unwrap_or(&failure.message);
-    format!(" on {}: {cause}", failure.machine())
 }

@@ -16,14 +16,11 @@ use std::time::Duration;
 use mezzo_apps_model::{App, PathId, Timestamp};
 use mezzo_types::Now;
 
+use crate::gangs::misfit::GangMisfit;
 use crate::queue::Need;
-use crate::trial::GangMisfit;
 use crate::workload::Workload;
+use crate::workload::gang::SHORT_DELAY;
 
-/// Maximum launch delay, and maximum time for the end of an attempt, through which a run keeps its
-/// turn. A later gang would otherwise take the agents of each retry, and a longer time would leave
-/// them idle.
-pub(crate) const SHORT_DELAY: Duration = Duration::from_secs(60);
 /// Time for which a run tries without a reservation, however old its request is. Most retries and
 /// queued runs start within that time.
 const FIRST_TRY: Duration = Duration::from_secs(10);

@@ -9,7 +9,7 @@ use mezzo_types::AgentId;
 
 use super::InspectionObstacle;
 use crate::Instance;
-use crate::cluster::InstanceEngine;
+use crate::reservation_id::InstanceEngine;
 use crate::workload::{Workload, min_healthy_in_update};
 use crate::workloads::Workloads;
 

@@ -10,7 +10,7 @@ use mezzo_format::Records;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
 
-use crate::store::encode;
+use crate::encoding::encode;
 
 /// The characters of a volume's name that are percent-encoded in the key of its record.
 const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_');

@@ -4,16 +4,14 @@ use std::sync::Arc;
 
 use mezzo_apps_model::backup::DataSet;
 use mezzo_apps_model::{App, PathId};
+use mezzo_apps_volumes::Selector;
 use mezzo_apps_volumes::VolumeRefusal;
 use mezzo_toolkit::AgentProfile;
 
+use super::View;
 use super::selection;
-use super::{OperationError, View};
-use crate::{Error, VolumeId, VolumeRecord};
-use mezzo_apps_volumes::Selector;
-
-/// Maximum number of volumes in an operation. A container can have 128 mounts.
-pub(super) const VOLUMES_MAX: usize = 100;
+use crate::error::OPERATION_VOLUMES_MAX;
+use crate::{Error, OperationError, VolumeId, VolumeRecord};
 
 /// The meaning of a [`Selector`] at one time.
 #[derive(Default)]
@@ -110,7 +108,7 @@ impl Data {
         let Some(first) = self.volumes.first() else {
             return Err(OperationError::NoVolumes(selector.owner.clone()).into());
         };
-        if self.volumes.len() > VOLUMES_MAX {
+        if self.volumes.len() > OPERATION_VOLUMES_MAX {
             return Err(OperationError::TooManyVolumes(self.volumes.len()).into());
         }
 
@@ -180,8 +178,10 @@ pub(super) fn check_availability(selector: &Selector, view: View) -> Result<(), 
 pub(super) fn check_certainty(selector: &Selector, view: View) -> Result<(), VolumeRefusal> {
     view.volumes.check_certainty(selector)?;
 
-    let sets = view.sets.touching(&selector.owner, &selector.keys);
-    match sets.filter(|_| selector.has_views()).find_map(|set| set.doubt(view.volumes)) {
+    let mut sets = view.sets.touching(&selector.owner, &selector.keys);
+    let doubt =
+        if selector.has_views() { sets.find_map(|set| set.doubt(view.volumes)) } else { None };
+    match doubt {
         Some(refusal) => Err(refusal),
         None => Ok(()),
     }

@@ -6,6 +6,7 @@ mod project_copies;
 use std::cmp::Reverse;
 
 use mezzo_apps_model::VolumeKey;
+use mezzo_apps_volumes::Selector;
 use mezzo_apps_volumes::{VolumeTable, Volumes};
 use mezzo_proto::v1::scheduler;
 use mezzo_toolkit::{AgentProfile, Demand, Mismatch, Rejections, Statement};
@@ -17,16 +18,15 @@ use self::project_copies::ProjectCopies;
 use super::data::{Data, check_agent_of};
 use super::selection;
 use super::wait::{OperationWait, no_offer_phrase};
-use super::{OperationError, Parts, View};
-use crate::cluster::InstanceEngine;
+use super::{Parts, View};
 use crate::last_restore::LastRestore;
 use crate::offer::Offer;
+use crate::reservation_id::InstanceEngine;
 use crate::rooms::Rooms;
 use crate::round::Round;
 use crate::sets::{Placements, check_member};
 use crate::store::Store;
-use crate::{InstanceId, VolumeId, retired_reservations};
-use mezzo_apps_volumes::Selector;
+use crate::{InstanceId, OperationError, VolumeId};
 
 /// A volume to create.
 #[derive(Clone, Serialize, Deserialize)]
@@ -332,7 +332,7 @@ impl Destination {
             .workloads
             .change(&new.app, |own| own.switch_volumes(old.as_ref(), new, round, cluster, volumes));
         if let Some(old) = old {
-            retired_reservations::add(old, self.role, &mut round.store, cluster);
+            cluster.retired.add(old, self.role, &mut round.store, &mut cluster.engine);
         }
     }
 

@@ -18,14 +18,15 @@ use super::step_run::{StepResult, StepRun, StepVerdict};
 use super::storages::Storages;
 use super::wait::{AGENT_LIMIT, OperationWait};
 use super::work::Work;
-use super::{OperationError, Parts, View};
+use super::{Parts, View};
 use crate::chronicle::operations as chronicle;
-use crate::cluster::InstanceEngine;
+use crate::encoding::encode;
 use crate::offer::Offer;
+use crate::reservation_id::InstanceEngine;
 use crate::round::Round;
-use crate::store::{Store, Table, encode};
+use crate::store::{Store, Table};
 use crate::timers::Timer;
-use crate::{Error, StopAnswer, StopCheck, tenant};
+use crate::{Error, OperationError, StopAnswer, StopCheck, tenant};
 
 /// The start of the ids of the steps' tasks, which continue with `OPERATION.NUMBER`.
 const TASK_PREFIX: &str = "operation-";

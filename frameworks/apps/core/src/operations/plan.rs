@@ -7,6 +7,7 @@ use mezzo_apps_model::backup::{
     StartBackup, StartMove, StartRestore, StartTransfer,
 };
 use mezzo_apps_model::{BackupPolicy, PathId};
+use mezzo_apps_volumes::Selector;
 use mezzo_backups::{Action, Keep, Kind, Repository};
 use mezzo_types::{top_level_role, validate_role};
 
@@ -17,16 +18,13 @@ use super::selection;
 use super::set_work::{BackupSettings, Purpose, SetWork, choice_for_move};
 use super::transfer::plan_transfer;
 use super::work::{Access, Work};
-use super::{OperationError, Operations, View};
-use crate::{Error, tenant};
-use mezzo_apps_volumes::Selector;
+use super::{Operations, View};
+use crate::error::SNAPSHOTS_MAX;
+use crate::{Error, OperationError, tenant};
 
 /// Maximum number of a team's running operations that have no volumes. The number of volumes limits
 /// the other operations.
 const ACCESSES_MAX: usize = 16;
-/// Maximum number of snapshots that one request restores or removes. The ids of a removal must fit
-/// into a variable.
-pub(super) const SNAPSHOTS_MAX: usize = 1000;
 
 /// A request that starts operations; see
 /// [`Scheduler::plan_operations`](crate::Scheduler::plan_operations).

@@ -9,16 +9,17 @@ use std::collections::BTreeSet;
 
 use mezzo_apps_model::backup::{Backup, DataSet, StartRestore};
 use mezzo_apps_model::{App, PathId, Timestamp, VolumeKey, check_volume_name};
+use mezzo_apps_volumes::Selector;
 use mezzo_backups::{Repository, SavedVolume, Snapshot};
 use serde::{Deserialize, Serialize};
 
-use super::data::{Data, VOLUMES_MAX, check_agent_of};
+use super::View;
+use super::data::{Data, check_agent_of};
 use super::destination::{Choice, NewVolume, check_count};
 use super::selection;
-use super::{OperationError, View};
+use crate::error::OPERATION_VOLUMES_MAX;
 use crate::sets::INITIAL_SIZE_MB;
-use crate::{Error, VolumeId};
-use mezzo_apps_volumes::Selector;
+use crate::{Error, OperationError, VolumeId};
 
 /// The size of a restored volume, in percent of its data. A fuller volume would grow at once.
 const SIZE_PERCENT: u64 = 130;
@@ -92,7 +93,7 @@ impl Restoration {
         };
         let is_valid = self.snapshot.is_printable()
             && self.snapshot.volumes.iter().all(is_in_range)
-            && (1..=VOLUMES_MAX).contains(&keys.len())
+            && (1..=OPERATION_VOLUMES_MAX).contains(&keys.len())
             && keys.len() == self.snapshot.volumes.len()
             && keys.iter().all(|key| check_volume_name(&key.name).is_ok() && VolumeId::fits(key));
         if !is_valid {

@@ -8,7 +8,7 @@ use mezzo_apps_model::{App, PathId};
 use mezzo_backups::Step;
 
 use super::View;
-use crate::store::encode;
+use crate::encoding::encode;
 
 /// The definitions of a set's role in the set's project, as far as they fit into a step.
 pub(super) struct SavedDefinitions<'a> {

@@ -14,7 +14,7 @@ use mezzo_apps_volumes::{VolumeHistory, Volumes};
 use mezzo_backups::Keep;
 
 use super::data::Data;
-use crate::catalog::within;
+use crate::index::within;
 use crate::round::Round;
 use crate::timers::Timer;
 

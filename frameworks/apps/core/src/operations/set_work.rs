@@ -18,6 +18,7 @@ use mezzo_apps_model::backup::{
     RoleStorage, StepTask,
 };
 use mezzo_apps_model::{BackupMode, Seconds, Timestamp};
+use mezzo_apps_volumes::{Selector, Volumes};
 use mezzo_backups::{
     Action, Keep, Kind, Origin, Pass, Repository, SHRINK_FACTOR_MAX, SnapshotId, Volume,
 };
@@ -38,12 +39,11 @@ use super::stop_checks::{StopCheckOutcome, StopChecks};
 use super::storages::Storages;
 use super::task_spec::TaskSpec;
 use super::wait::OperationWait;
-use super::{OperationError, Parts, View};
+use super::{Parts, View};
 use crate::last_restore::LastRestore;
 use crate::offer::Offer;
 use crate::rooms::Rooms;
-use crate::{Error, StopAnswer, StopCheck, VolumeId};
-use mezzo_apps_volumes::{Selector, Volumes};
+use crate::{Error, OperationError, StopAnswer, StopCheck, VolumeId};
 
 /// Size of a set below which a loss causes no warning, because a few files decide that size.
 const LOSS_BYTES_MIN: u64 = 1 << 20;

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use mezzo_apps_model::backup::OperationKind;
 use mezzo_apps_model::{PathId, Seconds, Timestamp};
+use mezzo_apps_volumes::Selector;
 use mezzo_apps_volumes::{VolumeRefusal, Volumes};
 use serde::{Deserialize, Serialize};
 
@@ -14,7 +15,6 @@ use crate::cluster::Cluster;
 use crate::round::Round;
 use crate::workload::Workload;
 use crate::{Goal, Instance};
-use mezzo_apps_volumes::Selector;
 
 #[derive(Default, Serialize, Deserialize)]
 pub(super) struct Standstill {

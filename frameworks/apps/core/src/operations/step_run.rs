@@ -13,11 +13,11 @@ use mezzo_toolkit::{AgentProfile, Mismatch, Rejections, Statement};
 use mezzo_types::{NetworkMode, Now, TaskId};
 use serde::{Deserialize, Serialize};
 
-use super::OperationError;
 use super::task_spec::TaskSpec;
 use super::wait::{OperationWait, no_offer_phrase};
-use crate::cluster::InstanceEngine;
+use crate::OperationError;
 use crate::offer::Offer;
+use crate::reservation_id::InstanceEngine;
 
 /// Maximum number of tasks for one step.
 const ATTEMPTS_MAX: u32 = 3;

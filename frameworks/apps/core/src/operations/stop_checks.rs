@@ -12,9 +12,8 @@ use mezzo_apps_model::backup::OperationKind;
 use mezzo_apps_model::{App, PathId, UnkeptVolumes};
 use mezzo_toolkit::AgentProfile;
 
-use super::OperationError;
 use crate::round::Round;
-use crate::{Effect, StopAnswer, StopCheck};
+use crate::{Effect, OperationError, StopAnswer, StopCheck};
 
 pub(super) enum StopCheckOutcome {
     Unanswered,

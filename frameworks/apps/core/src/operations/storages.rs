@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use mezzo_apps_model::backup::RoleStorage;
 use percent_encoding::{NON_ALPHANUMERIC, PercentEncode, utf8_percent_encode};
 
-use super::OperationError;
+use crate::OperationError;
 use crate::store::{Snapshot, Store, Table};
 
 #[derive(Default)]

@@ -13,7 +13,7 @@ use v1::environment::{Variable, variable};
 use v1::volume::{Mode, Source, source};
 
 use crate::VolumeId;
-use crate::store::encode;
+use crate::encoding::encode;
 
 /// The request is small, so that a step fits on a busy agent.
 const CPUS: f64 = 0.05;

@@ -21,11 +21,11 @@ use mezzo_apps_model::backup::{
     ClientCopy, Direction, Operation, OperationKind, OperationPhase, StepTask,
 };
 use mezzo_apps_model::{PathId, Seconds, VolumeKey};
+use mezzo_apps_volumes::{Selector, Volumes};
 use mezzo_proto::v1::scheduler;
 use mezzo_toolkit::AgentProfile;
 use serde::{Deserialize, Serialize};
 
-pub use self::request::TransferError;
 pub(super) use self::request::plan_transfer;
 use super::data::Data;
 use super::destination::{Choice, Destination, NewVolume};
@@ -33,12 +33,11 @@ use super::selection;
 use super::standstill::Standstill;
 use super::task_spec::{TaskMount, TaskSpec};
 use super::wait::OperationWait;
-use super::{OperationError, Parts, View};
+use super::{Parts, View};
 use crate::cluster::Cluster;
 use crate::offer::Offer;
 use crate::sets::INITIAL_SIZE_MB;
-use crate::{Error, VolumeId};
-use mezzo_apps_volumes::{Selector, Volumes};
+use crate::{Error, OperationError, VolumeId};
 
 /// The path of the volume in the task.
 const PATH: &str = "/volume";
@@ -159,8 +158,10 @@ impl TransferWork {
 
     /// Returns the demand for the new volume; `None` if the phase needs no offers for it.
     pub fn demands(&self, phase: OperationPhase, view: View) -> Option<Vec<scheduler::Demand>> {
-        let destination =
-            self.destination.as_ref().filter(|_| phase == OperationPhase::Reserving)?;
+        if phase != OperationPhase::Reserving {
+            return None;
+        }
+        let destination = self.destination.as_ref()?;
         Some(Vec::from_iter(destination.statement(&Data::of(&self.selector(), view))))
     }
 

@@ -7,7 +7,7 @@ use mezzo_apps_model::api::RunCommand;
 use mezzo_toolkit::{AgentProfile, Mismatch};
 
 use crate::Config;
-use crate::cluster::InstanceEngine;
+use crate::reservation_id::InstanceEngine;
 
 /// Limit on the search for an agent. The master needs 5 s to rescind the offers of other
 /// frameworks.

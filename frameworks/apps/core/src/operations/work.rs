@@ -4,6 +4,7 @@ use mezzo_apps_model::backup::{
     ClientCopy, DataSet, Operation, OperationKind, OperationPhase, RoleStorage, StepTask,
 };
 use mezzo_apps_model::{BackupMode, PathId};
+use mezzo_apps_volumes::{Selector, Volumes};
 use mezzo_backups::{Action, Repository, SnapshotId};
 use mezzo_proto::v1::scheduler;
 use mezzo_toolkit::AgentProfile;
@@ -20,7 +21,6 @@ use super::wait::OperationWait;
 use super::{Parts, View};
 use crate::Error;
 use crate::offer::Offer;
-use mezzo_apps_volumes::{Selector, Volumes};
 
 #[derive(Serialize, Deserialize)]
 pub(super) enum Work {

@@ -7,6 +7,7 @@ use mezzo_apps_model::{PathId, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::Undo;
+use crate::plan::Reaction;
 use crate::store::{Store, Table};
 use crate::tenant;
 
@@ -34,16 +35,6 @@ pub(crate) struct ReleaseRecord {
     /// The apps that have not reached their definitions under this leader.
     #[serde(skip)]
     pub pending: BTreeSet<PathId>,
-}
-
-/// The effect of an app's failure on its release.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(crate) enum Reaction {
-    /// The app follows its own `onFailure`, and the other apps continue.
-    #[default]
-    Alone,
-    Return,
-    Pause,
 }
 
 impl ReleaseRecord {

@@ -6,7 +6,7 @@ use mezzo_apps_model::{PathId, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use crate::Transition;
-use crate::catalog::Address;
+use crate::address::Address;
 use crate::workload::Workload;
 
 #[derive(Clone, Serialize, Deserialize)]

@@ -6,8 +6,9 @@ use std::collections::BTreeMap;
 use mezzo_apps_model::{App, Invalid, PathId};
 
 use super::Scheduler;
-use crate::store::encode;
-use crate::trial::{GangTrial, PlannedApp, Trial};
+use crate::encoding::encode;
+use crate::gangs::trial::GangTrial;
+use crate::trial::{PlannedApp, Trial};
 use crate::{Claim, Error, Listing, Plan, Transition, tenant};
 
 /// Estimated size of a record, without the definition that it may contain.

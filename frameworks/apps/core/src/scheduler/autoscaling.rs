@@ -7,7 +7,8 @@ use mezzo_apps_model::{App, PathId};
 
 use super::Scheduler;
 use crate::timers::Timer;
-use crate::workload::{Workload, counted};
+use crate::words::counted;
+use crate::workload::Workload;
 use crate::{Effect, RequestLoad, Usage};
 
 /// Interval at which the routers' reports are read.

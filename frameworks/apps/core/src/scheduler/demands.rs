@@ -12,10 +12,10 @@ use mezzo_toolkit::WaitingTask;
 use super::Scheduler;
 use crate::OfferStatistics;
 use crate::gangs::reservation::{GangReservation, WaitOrigin};
+use crate::gangs::trial::gang_has_victims;
 use crate::queue::Need;
 use crate::quota::{CHECK_INTERVAL, Quotas};
 use crate::timers::Timer;
-use crate::trial::gang_has_victims;
 
 impl Scheduler {
     /// Returns the calls that ask for offers before the round is stored, if a task has ended and an

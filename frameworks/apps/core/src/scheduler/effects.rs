@@ -9,8 +9,9 @@ use mezzo_apps_model::{App, Job, PathId, PluginVolume};
 use mezzo_harms::{Harm, HarmKind, name_list};
 
 use super::Scheduler;
-use crate::plan::{VolumeEffects, only_restarts, separations};
-use crate::workload::{Workload, counted, volumes_to_reclaim};
+use crate::planner::{VolumeEffects, only_restarts, separations};
+use crate::words::counted;
+use crate::workload::{Workload, volumes_to_reclaim};
 use crate::{Command, Error, Instance, OperationError, Plan, VolumeId, volume_requests};
 
 impl Scheduler {

@@ -20,11 +20,12 @@ use mezzo_toolkit::AgentProfile;
 use mezzo_types::Now;
 
 use super::Scheduler;
-use crate::cluster::InstanceEngine;
+use crate::reservation_id::InstanceEngine;
 use crate::round::Round;
 use crate::store::{Table, Unreadable};
 use crate::stray_instance::StrayInstance;
-use crate::workload::{Workload, counted};
+use crate::words::counted;
+use crate::workload::Workload;
 use crate::{Error, Plan, RestoreError, Transition};
 
 impl Scheduler {

@@ -4,7 +4,8 @@
 use mezzo_journal::SubjectKind;
 
 use super::Scheduler;
-use crate::plan::{Draft, Plan, add_conditions};
+use crate::Plan;
+use crate::planner::{Draft, add_conditions};
 
 impl Scheduler {
     pub(super) fn complete_migration(&mut self) {

@@ -8,7 +8,7 @@ use super::Scheduler;
 use crate::offer::{self, Offer};
 use crate::seeds::Seeds;
 use crate::workload::{CommitAnswer, LaunchOrder};
-use crate::{InstanceId, retired_reservations};
+use crate::{Goal, InstanceId};
 
 impl Scheduler {
     pub(super) fn use_offers(&mut self, messages: Vec<v1::Offer>) {
@@ -53,11 +53,37 @@ impl Scheduler {
             sets.tend_agent(offer, workloads, round, cluster, volumes);
         }
         sets.create_volumes(role, offers, round, cluster, volumes, images.view());
-        let store = &mut round.store;
-        retired_reservations::use_offers(role, offers, workloads, store, cluster, volumes);
+        self.shrink_retired(role, offers);
 
         let (operations, mut parts) = self.operations_mut();
         operations.use_offers(role, offers, &mut parts);
+    }
+
+    /// Frees the resources beside superseded volumes. A later offer shows that nothing is left.
+    fn shrink_retired(&mut self, role: &str, offers: &mut [Offer]) {
+        let Scheduler { workloads, round, cluster, volumes, .. } = self;
+        for id in cluster.retired.of_role(role) {
+            // The volumes are kept only when their task has ended.
+            if workloads.instance(&id).is_some_and(|old| old.goal == Goal::Replaced) {
+                continue;
+            }
+
+            // A user may have deleted the volumes, or adopted a task that has them.
+            let mut is_done = volumes.left_by(&id).is_none();
+
+            if !is_done
+                && let Some(offer) = offers.iter_mut().find(|own| own.owners().contains(&id))
+            {
+                let reservation = cluster.reservation(&id);
+                let unused = reservation.unused(offer.pool());
+                is_done = unused == unused.persistent_volumes();
+                offer.change_reservation(|pool| reservation.free(pool));
+            }
+
+            if is_done {
+                cluster.retired.remove(&id, &mut round.store, &mut cluster.engine);
+            }
+        }
     }
 
     fn launch_apps(&mut self, role: &str, offers: &mut [Offer]) {

@@ -11,7 +11,8 @@ use mezzo_apps_model::{Job, PathId, Timestamp};
 use mezzo_types::Now;
 
 use super::Scheduler;
-use crate::workload::{Awaited, Workload};
+use crate::plan::Awaited;
+use crate::workload::Workload;
 use crate::{DeploymentId, RunningDeployment};
 
 /// Time for an app that has neither a deployment nor a `progressDeadline`.

@@ -19,12 +19,11 @@ use crate::chronicle::changes;
 use crate::chronicle::commands::Description;
 use crate::cluster::Cluster;
 use crate::instance::Phase;
-use crate::plan::{
-    Basis, CarryOver, Draft, Harms, ImageChoice, MissingImage, ProjectMounts, ReleasePlan, Removal,
-};
+use crate::plan::{CarryOver, MissingImage, ReleasePlan, Removal};
+use crate::planner::{Draft, Harms, ImageChoice, ProjectMounts};
 use crate::projects::ReleaseRecord;
 use crate::round::Round;
-use crate::workload::Workload;
+use crate::workload::{Basis, Workload};
 use crate::{
     Change, Command, DeploymentId, Error, Event, Goal, ImageError, Immovable, Instance, InstanceId,
     OperationPlan, OperationRequest, Plan, Request, RunningDeployment, Source, Transition,
@@ -119,7 +118,7 @@ impl Scheduler {
         plan.reverts = reverts;
         plan.victims = victims;
         plan.destroys_volumes =
-            destroys_volumes || removal.as_ref().is_some_and(Removal::deletes_data);
+            destroys_volumes || removal.as_ref().is_some_and(|removal| removal.deletes_data);
         plan.removal = removal;
         plan.warnings.extend(warnings);
 

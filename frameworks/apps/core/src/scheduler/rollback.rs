@@ -18,8 +18,9 @@ use crate::chronicle::failures;
 use crate::inspection::{
     FailedRelease, InspectedWriter, Inspection, InspectionFindings, InspectionStep,
 };
-use crate::plan::{Draft, MissingImage, ProjectReturn, ReleasePlan};
-use crate::projects::{Reaction, ReleaseRecord, Undo};
+use crate::plan::{MissingImage, Reaction, ReleasePlan};
+use crate::planner::{Draft, ProjectReturn};
+use crate::projects::{ReleaseRecord, Undo};
 use crate::timers::Timer;
 use crate::workload::Workload;
 use crate::{DeploymentId, Error, Plan, RunningDeployment};

@@ -13,11 +13,12 @@ use mezzo_toolkit::{Mismatch, Rejections, mark_gone_advice};
 use mezzo_types::{AgentId, FrameworkId, Now};
 
 use super::Scheduler;
-use crate::impact::Forecast;
+use super::impact::Forecast;
 use crate::projects::ReleaseRecord;
 use crate::sets::MountReport;
 use crate::volume_writers::Writer;
-use crate::workload::{Workload, counted};
+use crate::words::counted;
+use crate::workload::Workload;
 use crate::{
     Catalog, DeploymentId, Error, Failure, ImageAgents, Instance, InstanceId, Listing, Plan,
     QueueEntry, RunningDeployment,

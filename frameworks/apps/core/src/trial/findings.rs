@@ -6,12 +6,12 @@ use mezzo_apps_model::{Invalid, PathId};
 use mezzo_toolkit::Mismatch;
 use mezzo_types::ResourceName;
 
+use super::PlannedApp;
 use super::misfit::{Closest, field_of_resource};
 use super::step::{Step, StepKind};
-use super::{Listing, PlannedApp};
-use crate::Config;
 use crate::quota::Shortage;
 use crate::workload::may_preempt_anywhere;
+use crate::{Config, Listing};
 
 /// Maximum number of warnings of one trial.
 const WARNINGS_MAX: usize = 20;

@@ -4,13 +4,12 @@ use std::collections::BTreeMap;
 
 use mezzo_types::{AgentId, Resource, Resources};
 
-use super::Listing;
-use crate::cluster::InstanceEngine;
+use crate::Listing;
 use crate::quota::Quotas;
-use crate::reservation_id::ReservationId;
+use crate::reservation_id::{InstanceEngine, ReservationId};
 
 /// The parts of a listing that change when the gangs free their unused reservations.
-pub(super) struct Relief {
+pub(crate) struct Relief {
     /// The free resources of the agents that have such a reservation.
     pub free: BTreeMap<AgentId, Resources>,
     pub quotas: Quotas,
@@ -32,7 +31,7 @@ impl Relief {
 }
 
 /// Returns `resources` as they would be if the gangs freed their reservations.
-pub(super) fn relieve(resources: &Resources, engine: &InstanceEngine) -> Resources {
+pub(crate) fn relieve(resources: &Resources, engine: &InstanceEngine) -> Resources {
     let reserved = resources.filter(|resource| role_of_gang(resource, engine).is_some());
     resources.without(&reserved) + reserved.pop_reservation()
 }

@@ -6,13 +6,13 @@ use std::collections::BTreeMap;
 use mezzo_toolkit::Placement;
 use mezzo_types::{AgentId, Resources};
 
-use super::{CHECKS_MAX, Listing, is_available};
-use crate::Instance;
+use super::{CHECKS_MAX, is_available};
 use crate::built_images::ImageView;
 use crate::cluster::Cluster;
 use crate::offer::Offer;
 use crate::sets::{Placements, check_agent};
 use crate::workloads::Workloads;
+use crate::{Instance, Listing};
 
 /// Returns those `instances` that fit on no agent that stays. Quotas do not count, because an
 /// app at its limit stops an instance first.

@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use mezzo_apps_model::{App, PathId};
+use mezzo_apps_volumes::PROJECT_VOLUMES_MAX;
 use mezzo_toolkit::Placement;
 
-use crate::cluster::InstanceEngine;
+use crate::reservation_id::InstanceEngine;
 use crate::workload::{Workload, min_healthy_in_update};
 use crate::workloads::Workloads;
 use crate::{Catalog, Goal, Instance, Plan, Transition};
-use mezzo_apps_volumes::PROJECT_VOLUMES_MAX;
 
 /// Maximum number of an app's instances that a trial places. Further instances are accepted.
 const INSTANCES_MAX: usize = PROJECT_VOLUMES_MAX;

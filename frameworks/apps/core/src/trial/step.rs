@@ -9,12 +9,12 @@ use mezzo_apps_volumes::Volumes;
 use mezzo_toolkit::{AgentProfile, Demand};
 use mezzo_types::{AgentId, Quantities, Ranges, Resource, ResourceName, Resources, Scalar, Value};
 
-use super::{Listing, PlannedApp};
-use crate::Instance;
-use crate::cluster::InstanceEngine;
+use super::PlannedApp;
 use crate::plan::CarryOver;
+use crate::reservation_id::InstanceEngine;
 use crate::rooms::{RoomId, Size, without_room};
 use crate::sets::{Creation, VolumeSet};
+use crate::{Instance, Listing};
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum StepKind {

@@ -7,7 +7,8 @@ use std::collections::BTreeSet;
 use mezzo_apps_volumes::Volumes;
 
 use super::stop_users;
-use crate::cluster::{Cluster, InstanceEngine};
+use crate::cluster::Cluster;
+use crate::reservation_id::InstanceEngine;
 use crate::round::Round;
 use crate::sets::Sets;
 use crate::workloads::Workloads;

@@ -6,15 +6,17 @@ use mezzo_instances::{Location, Stop};
 use mezzo_proto::v1::TaskState;
 use mezzo_types::{Resources, TaskId};
 
+use super::Workload;
 use super::launch::is_waiting;
 use super::replacements::Replacements;
 use super::slots::SlotKey;
 use super::target::{Mark, WorkloadKind, is_active};
-use super::{Workload, counted};
-use crate::cluster::{Cluster, InstanceEngine};
+use crate::cluster::Cluster;
 use crate::instance::Phase;
+use crate::reservation_id::InstanceEngine;
 use crate::round::Round;
 use crate::stray_instance::StrayInstance;
+use crate::words::counted;
 use crate::{AdoptionMisfit, Goal, Instance, InstanceId, Task};
 
 impl Workload {

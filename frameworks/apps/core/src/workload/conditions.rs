@@ -7,14 +7,9 @@
 //! New settings, a cancelled deployment, and the removal or rollback of a dependency end no wait. A
 //! newer release takes over the waits for other apps.
 
-use std::collections::BTreeMap;
-
-use mezzo_apps_model::{PathId, Timestamp};
 use serde::{Deserialize, Serialize};
 
-/// Releases of other apps, by their `lastConfigChangeAt`. `None` stands for the end of a removed
-/// app.
-pub(crate) type Awaited = BTreeMap<PathId, Option<Timestamp>>;
+use crate::plan::Awaited;
 
 /// The reasons why a release does not replace all instances yet. Only a promotion, a rollback or a
 /// newer release overrides them.

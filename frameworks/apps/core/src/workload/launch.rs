@@ -13,7 +13,7 @@ use mezzo_types::{AgentId, NetworkMode};
 
 use super::Workload;
 use super::external_volumes::check_external_volumes;
-use super::gang_attempt::GangAttempt;
+use super::gang::attempt::GangAttempt;
 use super::places::{check_relaunch, refusal};
 use super::scale_order::prepare_new_volume;
 use super::slots::SlotKey;
@@ -22,12 +22,12 @@ use super::tasks::note_task;
 use crate::agents::Agents;
 use crate::built_images::ImageView;
 use crate::cluster::Cluster;
-use crate::gangs::placement::{self, GangPlan, Rating};
 use crate::last_restore::LastRestore;
 use crate::offer::Offer;
 use crate::queue::Need;
 use crate::round::Round;
 use crate::seeds::Seeds;
+use crate::workload::gang::placement::{self, GangPlan, Rating};
 use crate::{Config, Goal, Instance, InstanceId, OfferStatistics, Task, tenant};
 
 /// Number of failures after which a task starts without the images of other apps, because these may

@@ -16,14 +16,16 @@ use mezzo_apps_volumes::Volumes;
 use mezzo_types::AgentId;
 use serde::{Deserialize, Serialize};
 
+use super::Workload;
 use super::launch::Template;
 use super::pulls::PendingPull;
 use super::target::{Mark, WorkloadKind, active, is_active};
-use super::{Workload, counted};
-use crate::cluster::{Cluster, InstanceEngine};
+use crate::cluster::Cluster;
 use crate::offer::Offer;
+use crate::reservation_id::InstanceEngine;
 use crate::round::Round;
 use crate::timers::AppTimer;
+use crate::words::counted;
 use crate::{Immovable, Instance, InstanceId};
 
 /// Time without a useful offer after which the rebalancing ends. The master offers free resources

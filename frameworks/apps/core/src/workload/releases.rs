@@ -7,10 +7,11 @@ use std::time::Duration;
 use mezzo_apps_model::{App, OnFailure, PathId, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use super::conditions::{Awaited, Conditions};
+use super::conditions::Conditions;
 use super::watched_tasks::WatchedTasks;
 use crate::RestoreError;
 use crate::catalog::VersionCache;
+use crate::plan::Awaited;
 
 /// Number of earlier releases that are remembered. Their versions stay stored, however often the
 /// app changes.

@@ -4,17 +4,19 @@ use std::time::Duration;
 
 use mezzo_apps_model::api::{self, InstanceState, RunState};
 use mezzo_apps_model::{Job, Timestamp};
+use mezzo_apps_volumes::PROJECT_VOLUMES_MAX;
 use mezzo_journal::{Journal, Outages};
 use mezzo_proto::v1::TaskState;
 use mezzo_toolkit::Rejections;
 use mezzo_types::Now;
 
+use super::gang::attempt;
 use super::launch::is_waiting;
 use super::target::{Mark, WorkloadKind, active, is_active};
-use super::{Failure, ResponseCheck, Workload, gang_attempt};
+use super::{Failure, ResponseCheck, Workload};
 use crate::instance::Phase;
+use crate::words::counted;
 use crate::{Instance, InstanceId, Violation};
-use mezzo_apps_volumes::PROJECT_VOLUMES_MAX;
 
 impl Workload {
     pub fn instance(&self, id: &InstanceId) -> Option<&Instance> {
@@ -326,9 +328,9 @@ impl Workload {
     /// Describes the wait of a gang's attempt for its start or its end.
     fn attempt_phrase(&self) -> Option<String> {
         if self.record.attempt.as_ref()?.is_whole(&self.record.runs, &self.instances) {
-            gang_attempt::describe_pull(&self.instances)
+            attempt::describe_pull(&self.instances)
         } else {
-            gang_attempt::describe_teardown(&self.instances)
+            attempt::describe_teardown(&self.instances)
         }
     }
 
@@ -616,8 +618,4 @@ fn state_of(instance: &Instance) -> Option<InstanceState> {
         _ if instance.task.state == TaskState::TaskKilling => InstanceState::Stopping,
         Phase::Staging | Phase::NotReady => InstanceState::Starting,
     })
-}
-
-pub(crate) fn counted(count: u32, noun: &str) -> String {
-    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }

@@ -18,8 +18,9 @@ use mezzo_types::Resources;
 
 use super::instances::Instances;
 use super::target::Mark;
-use crate::cluster::{Cluster, InstanceEngine};
+use crate::cluster::Cluster;
 use crate::instance::Phase;
+use crate::reservation_id::InstanceEngine;
 use crate::round::Round;
 use crate::timers::{AppTimer, Timer};
 use crate::{Instance, InstanceId, calls};

@@ -20,9 +20,10 @@ use serde::{Deserialize, Serialize};
 use super::Workload;
 use super::target::Mark;
 use crate::autoscaler::{Autoscaler, Decision};
-use crate::cluster::{Cluster, InstanceEngine};
+use crate::cluster::Cluster;
 use crate::instance::Phase;
 use crate::peerings::Peerings;
+use crate::reservation_id::InstanceEngine;
 use crate::round::Round;
 use crate::{Config, RequestLoad, Usage};
 

@@ -14,14 +14,15 @@ use mezzo_instances::Stop;
 use mezzo_toolkit::{Condition, Suspicion};
 use mezzo_types::Now;
 
+use super::Workload;
 use super::instances::Instances;
 use super::slots::SlotKey;
 use super::target::{Mark, active};
-use super::{Workload, counted};
 use crate::cluster::Cluster;
 use crate::instance::Phase;
 use crate::round::Round;
 use crate::timers::Timer;
+use crate::words::counted;
 use crate::{Goal, Instance, InstanceId};
 
 /// Time for which an original must be ready before its spare stops. An agent that comes and goes

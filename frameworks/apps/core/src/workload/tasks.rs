@@ -10,20 +10,20 @@ use mezzo_proto::v1::task_status::Reason;
 use mezzo_proto::v1::{TaskState, TaskStatus};
 use mezzo_toolkit::AgentProfile;
 
+use super::crashes::{report_crash, report_forced_stop};
 use super::delays::DelayChange;
 use super::failures::is_failed_start;
-use super::gang_attempt::stop_ranks;
+use super::gang::attempt;
+use super::gang::attempt::stop_ranks;
 use super::instances::{ask_master, is_agent_lost};
 use super::target::{RolloutStage, WorkloadKind};
-use super::{RunNews, Workload, gang_attempt, resize, rollout, scale_order};
-use crate::chronicle::failures::report_crash;
-use crate::chronicle::stops::report_forced_stop;
+use super::{RunNews, Workload, resize, rollout, scale_order};
 use crate::cluster::Cluster;
 use crate::instance::{Phase, creation_after, message_of};
 use crate::last_restore::LastRestore;
 use crate::plan::CarriedService;
 use crate::round::Round;
-use crate::{Error, Event, Goal, Instance, InstanceId, Irreplaceable, retired_reservations};
+use crate::{Error, Event, Goal, Instance, InstanceId, Irreplaceable};
 
 /// The master's answer to the COMMIT of a gang.
 pub(crate) enum CommitAnswer {
@@ -260,11 +260,11 @@ impl Workload {
                 self.instances.set_timer(&instance, round, cluster, volumes);
             }
             Phase::Staging => {
-                let late = gang_attempt::awaited_rank(&instance, &self.instances);
+                let late = attempt::awaited_rank(&instance, &self.instances);
                 let late = late.cloned().unwrap_or(instance);
                 self.instances.stop(&late.id, Goal::Running, Stop::Failed, round, cluster, volumes);
                 let seconds = staged.as_secs();
-                let message = if gang_attempt::is_pulling(&late) {
+                let message = if attempt::is_pulling(&late) {
                     format!("the pull of its image has not advanced for {seconds} s")
                 } else {
                     format!("the task did not start within {seconds} s")
@@ -463,7 +463,7 @@ impl Workload {
         }
         for Instance { id, app, .. } in others {
             self.instances.stop(&id, Goal::Replaced, Stop::Requested, round, cluster, volumes);
-            retired_reservations::add(id, app.role.clone(), &mut round.store, cluster);
+            cluster.retired.add(id, app.role.clone(), &mut round.store, &mut cluster.engine);
         }
 
         // The former data may have caused the failures, and the conflict has ruled out all offers.

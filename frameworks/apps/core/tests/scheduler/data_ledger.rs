@@ -193,6 +193,6 @@ impl Ledger {
 /// Returns the views of a task with their names. The client of a transfer checks its own view,
 /// and the disks check the copies of an operation.
 fn named_views(task: &Task) -> impl Iterator<Item = (VolumeKey, &View)> {
-    let views = task.views.iter().filter(|_| !is_of_operation(task));
-    views.map(|view| (key(view.path.trim_start_matches('/'), task.index), view))
+    let views = if is_of_operation(task) { &[] } else { &task.views[..] };
+    views.iter().map(|view| (key(view.path.trim_start_matches('/'), task.index), view))
 }

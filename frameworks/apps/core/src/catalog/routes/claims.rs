@@ -6,51 +6,10 @@
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
-use std::fmt;
-use std::str::FromStr;
 
-use mezzo_apps_model::{App, PathId, Route, RouteKey, RouteProtocol, Seconds, is_host_name};
-use serde::{Deserialize, Serialize};
+use mezzo_apps_model::{App, PathId, Route, RouteKey, RouteProtocol, Seconds};
 
 use super::RouteError;
-use crate::DomainError;
-
-/// The part of a route that has one owner. It is written as `shop.example.org` or `:5432`.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Claim {
-    /// A host name, with all its paths and protocols.
-    Host(String),
-    /// A TCP port of the routers.
-    Port(u16),
-}
-
-impl Claim {
-    /// Returns the port of a TCP route, or the host of any other route.
-    pub fn of(route: &Route) -> Claim {
-        route.port.map_or_else(|| Claim::Host(route.host.clone()), Claim::Port)
-    }
-}
-
-impl fmt::Display for Claim {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Claim::Host(host) => formatter.write_str(host),
-            Claim::Port(port) => write!(formatter, ":{port}"),
-        }
-    }
-}
-
-impl FromStr for Claim {
-    type Err = DomainError;
-
-    fn from_str(text: &str) -> Result<Claim, DomainError> {
-        match text.strip_prefix(':').map(str::parse::<u16>) {
-            Some(Ok(port @ 1..)) => Ok(Claim::Port(port)),
-            None if is_host_name(text) => Ok(Claim::Host(text.to_owned())),
-            _ => Err(DomainError::Name(text.to_owned())),
-        }
-    }
-}
 
 /// The settings on which the routes of one claim agree.
 #[derive(Default)]

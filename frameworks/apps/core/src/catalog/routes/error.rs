@@ -4,7 +4,7 @@ use mezzo_apps_model::Timestamp;
 use mezzo_apps_model::routing::PortRanges;
 use mezzo_limits::Excess;
 
-use super::Claim;
+use crate::Claim;
 
 /// The reason why a route is refused. The text continues a sentence about the route, and names no
 /// other app or role.

@@ -15,12 +15,12 @@ use mezzo_limits::{Budget, Shares};
 use mezzo_types::top_level_role;
 use serde::{Deserialize, Serialize};
 
-use super::{Claim, RouteError};
+use super::RouteError;
 use crate::catalog::usage::DIVIDED_PORTS_MIN;
 use crate::round::Round;
 use crate::store::{Snapshot, Table};
-use crate::tenant;
 use crate::timers::Timer;
+use crate::{Claim, tenant};
 
 /// Time for which a role keeps a claim without a route. It suffices to notice a mistake after a
 /// long weekend, and to change DNS records.

@@ -5,12 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use mezzo_apps_model::{App, PathId, Route};
 
 use super::RouteError;
-use super::claims::{Agreement, Claim};
+use super::claims::Agreement;
 use super::ledger::Additions;
-use crate::Catalog;
-
-/// New definitions by id. `None` removes an app.
-pub(crate) type NewApps<'a> = BTreeMap<&'a PathId, Option<&'a App>>;
+use crate::plan::NewApps;
+use crate::{Catalog, Claim};
 
 /// The decision about one route.
 pub(crate) struct RouteVerdict<'a> {

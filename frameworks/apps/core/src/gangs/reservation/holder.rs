@@ -11,9 +11,9 @@ use mezzo_types::{AgentId, Now, Quantities, ResourceName, role_and_ancestors};
 
 use crate::OfferStatistics;
 use crate::agents::Agents;
+use crate::gangs::trial::Places;
 use crate::offer::Offer;
 use crate::quota::{Quotas, Shortage, quantities_of};
-use crate::trial::Places;
 use crate::workloads::Workloads;
 
 /// Time after which a reading of the quotas shows that a reservation was freed.

@@ -11,9 +11,10 @@ use mezzo_apps_model::{PathId, Timestamp};
 use mezzo_types::Now;
 
 use super::holder::Holder;
-use crate::gangs::run_queue::{RunQueue, SHORT_DELAY};
-use crate::trial::Places;
+use crate::gangs::run_queue::RunQueue;
+use crate::gangs::trial::Places;
 use crate::workload::Workload;
+use crate::workload::gang::SHORT_DELAY;
 
 /// Time for which a room is kept. It covers the end of the ranks, and a short launch delay.
 const KEEPING_TIME: Duration = SHORT_DELAY.saturating_mul(2);

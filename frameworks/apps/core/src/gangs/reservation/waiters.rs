@@ -17,10 +17,10 @@ use mezzo_instances::deliberate_bug::{Bug, is_on};
 use mezzo_toolkit::{Backoff, BackoffPolicy, WaitingTask};
 use mezzo_types::Now;
 
+use crate::encoding::encode;
+use crate::gangs::waiter_trial::{WaitVerdict, WaiterTrial};
 use crate::quota::CHECK_INTERVAL;
 use crate::round::Round;
-use crate::store::encode;
-use crate::trial::{WaitVerdict, WaiterTrial};
 
 /// Time for which the gang gives way to a task that keeps waiting. The master may first have to
 /// take the freed resources back from an idle framework.

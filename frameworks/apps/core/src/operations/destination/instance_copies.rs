@@ -10,10 +10,11 @@ use mezzo_types::Now;
 use serde::{Deserialize, Serialize};
 
 use super::NewVolume;
-use crate::cluster::{Cluster, InstanceEngine};
+use crate::cluster::Cluster;
 use crate::last_restore::LastRestore;
 use crate::offer::Offer;
 use crate::operations::data::Data;
+use crate::reservation_id::InstanceEngine;
 use crate::round::Round;
 use crate::store::Store;
 use crate::{InstanceId, VolumeId, volume_deletions};

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use mezzo_apps_model::backup::{DataSet, Direction, OperationKind, StartTransfer};
+use mezzo_apps_model::backup::{DataSet, Direction, StartTransfer};
 use mezzo_apps_model::{App, Invalid, PathId, ProjectMount, VolumeKey, check_volume_name};
+use mezzo_apps_volumes::Selector;
 use mezzo_types::validate_role;
 
 use super::TransferWork;
@@ -13,51 +14,9 @@ use crate::operations::plan::PlannedOperation;
 use crate::operations::selection;
 use crate::operations::standstill::Standstill;
 use crate::operations::work::Work;
-use crate::operations::{OperationError, Operations, View};
+use crate::operations::{Operations, View};
 use crate::workload::Workload;
-use crate::{Error, Instance, VolumeId};
-use mezzo_apps_volumes::Selector;
-
-/// The reason why a transfer cannot begin.
-#[derive(Debug, thiserror::Error)]
-pub enum TransferError {
-    #[error("{project} has no volume {0}; `mezzo app volumes ls` lists the volumes", project = .0.project)]
-    NoVolume(VolumeKey),
-    #[error("the names of the project and of the volume {0} are too long together; shorten a name")]
-    LongName(VolumeKey),
-    #[error("each replica has its own volume {0}; choose a replica with --index")]
-    NoIndex(String),
-    #[error("all replicas share the volume {0}; leave out --index")]
-    Shared(String),
-    #[error("{app} is using the volume {key}; --stop stops it until the {kind} ends")]
-    InUse { key: VolumeKey, app: PathId, kind: OperationKind },
-    #[error(
-        "{app} is privileged or has no image, so the files of its volume {key} belong to users \
-         of the agent's machine; run tar with `mezzo app exec {app}` instead"
-    )]
-    HostOwners { key: VolumeKey, app: PathId },
-    #[error(
-        "the volume {key} still belongs to {app}, a service of Mezzo 0.2; first apply its Compose \
-         file, which passes the volume to the project"
-    )]
-    NotCarriedOver { key: VolumeKey, app: PathId },
-    #[error(
-        "the export must stop {app}, whose task is from Mezzo 0.2 and has the only copy of the \
-         files in {path}; run tar with `mezzo app exec {app}` instead, or give up these files \
-         with `mezzo app restart {app}`"
-    )]
-    OnlyCopy { app: PathId, path: String },
-    #[error(
-        "the job {job} is writing to the volume {key}, and must not be interrupted; wait for its \
-         end, or run `mezzo job stop {job}`"
-    )]
-    JobRunning { key: VolumeKey, job: PathId },
-    #[error(
-        "{host}, which has the volumes, does not answer; start its agent again, or if that machine \
-         is lost, give up their data with `mezzo app replace {app}.{index}`"
-    )]
-    SilentHome { host: String, app: PathId, index: u32 },
-}
+use crate::{Error, Instance, OperationError, TransferError, VolumeId};
 
 impl From<TransferError> for Error {
     fn from(error: TransferError) -> Error {

@@ -8,9 +8,11 @@ use mezzo_backups::{StepError, StorageError};
 use mezzo_toolkit::mark_gone_advice;
 use mezzo_types::RoleError;
 
-use super::data::VOLUMES_MAX;
-use super::plan::SNAPSHOTS_MAX;
-use super::transfer::TransferError;
+/// Maximum number of volumes in an operation. A container can have 128 mounts.
+pub(crate) const OPERATION_VOLUMES_MAX: usize = 100;
+/// Maximum number of snapshots that one request restores or removes. The ids of a removal must fit
+/// into a variable.
+pub(crate) const SNAPSHOTS_MAX: usize = 1000;
 
 /// The reason why an operation cannot begin or continue. No current volume has changed.
 #[derive(Debug, thiserror::Error)]
@@ -61,7 +63,7 @@ pub enum OperationError {
     )]
     NotCarriedOver(PathId),
     #[error(
-        "the set has {0} volumes, but a task can copy at most {VOLUMES_MAX}; let fewer apps share \
+        "the set has {0} volumes, but a task can copy at most {OPERATION_VOLUMES_MAX}; let fewer apps share \
          volumes"
     )]
     TooManyVolumes(usize),
@@ -151,4 +153,45 @@ pub enum OperationError {
     EarlierFailure(String),
     #[error("a user has cancelled the operation")]
     Cancelled,
+}
+
+/// The reason why a transfer cannot begin.
+#[derive(Debug, thiserror::Error)]
+pub enum TransferError {
+    #[error("{project} has no volume {0}; `mezzo app volumes ls` lists the volumes", project = .0.project)]
+    NoVolume(VolumeKey),
+    #[error("the names of the project and of the volume {0} are too long together; shorten a name")]
+    LongName(VolumeKey),
+    #[error("each replica has its own volume {0}; choose a replica with --index")]
+    NoIndex(String),
+    #[error("all replicas share the volume {0}; leave out --index")]
+    Shared(String),
+    #[error("{app} is using the volume {key}; --stop stops it until the {kind} ends")]
+    InUse { key: VolumeKey, app: PathId, kind: OperationKind },
+    #[error(
+        "{app} is privileged or has no image, so the files of its volume {key} belong to users \
+         of the agent's machine; run tar with `mezzo app exec {app}` instead"
+    )]
+    HostOwners { key: VolumeKey, app: PathId },
+    #[error(
+        "the volume {key} still belongs to {app}, a service of Mezzo 0.2; first apply its Compose \
+         file, which passes the volume to the project"
+    )]
+    NotCarriedOver { key: VolumeKey, app: PathId },
+    #[error(
+        "the export must stop {app}, whose task is from Mezzo 0.2 and has the only copy of the \
+         files in {path}; run tar with `mezzo app exec {app}` instead, or give up these files \
+         with `mezzo app restart {app}`"
+    )]
+    OnlyCopy { app: PathId, path: String },
+    #[error(
+        "the job {job} is writing to the volume {key}, and must not be interrupted; wait for its \
+         end, or run `mezzo job stop {job}`"
+    )]
+    JobRunning { key: VolumeKey, job: PathId },
+    #[error(
+        "{host}, which has the volumes, does not answer; start its agent again, or if that machine \
+         is lost, give up their data with `mezzo app replace {app}.{index}`"
+    )]
+    SilentHome { host: String, app: PathId, index: u32 },
 }

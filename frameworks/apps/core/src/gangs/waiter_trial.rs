@@ -3,10 +3,11 @@
 use mezzo_toolkit::{AgentProfile, WaitingTask};
 use mezzo_types::{AgentId, Quantities, Resources, UNRESERVED_ROLE};
 
-use super::relief::{Relief, relieve};
-use super::{CHECKS_MAX, Listing, is_available};
+use crate::Listing;
 use crate::cluster::Cluster;
 use crate::quota::{Quotas, Shortage};
+use crate::trial::relief::{Relief, relieve};
+use crate::trial::{CHECKS_MAX, is_available};
 
 /// The part that the reservation has in the wait of a task.
 #[derive(Clone, Copy, PartialEq)]

@@ -1,21 +1,12 @@
 //! The rules for the built images that the definitions of a plan name.
 
-use mezzo_apps_model::PathId;
 use mezzo_builds::BuiltImage;
 use mezzo_instances::deliberate_bug::{Bug, is_on};
 
 use super::Draft;
 use crate::Error;
 use crate::built_images::ImageView;
-
-/// A built image that a plan gives to an app, and that no agent can serve.
-#[derive(Clone, Debug)]
-pub(crate) struct MissingImage {
-    app: PathId,
-    image: BuiltImage,
-    /// The reason, as a clause.
-    absence: String,
-}
+use crate::plan::MissingImage;
 
 impl MissingImage {
     /// Returns the missing images of a draft. An app may keep the images that it already uses, so
@@ -47,18 +38,5 @@ impl MissingImage {
             }
         }
         Ok(missing)
-    }
-
-    pub fn refusal(&self) -> Error {
-        Error::NoImage {
-            app: self.app.clone(),
-            image: self.image.to_string(),
-            cause: format!("{}; build it again from its sources", self.absence),
-        }
-    }
-
-    pub fn warning(&self) -> String {
-        let MissingImage { app, image, absence } = self;
-        format!("{app} waits until you build and apply it again: it needs {image}, but {absence}")
     }
 }

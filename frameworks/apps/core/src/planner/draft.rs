@@ -9,10 +9,13 @@ use mezzo_apps_model::{
     App, Definitions, Extensions, Invalid, PathId, ProjectMount, Timestamp, VersionInfo,
 };
 
-use super::{GroupTransition, Plan, SecretRule, Transition, aliases, order, ownership, validation};
-use crate::catalog::within;
+use super::{aliases, order, ownership, validation};
+use crate::index::within;
+use crate::plan::SecretRule;
 use crate::workloads::Workloads;
-use crate::{Catalog, Claim, Config, Error, Group, GroupSettings};
+use crate::{
+    Catalog, Claim, Config, Error, Group, GroupSettings, GroupTransition, Plan, Transition,
+};
 
 /// New definitions on top of the catalog, which stays unchanged. `None` removes an app or group.
 pub(crate) struct Draft<'a> {

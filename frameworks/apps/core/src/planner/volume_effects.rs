@@ -9,9 +9,8 @@ use mezzo_apps_volumes::{VolumeCreation, VolumeTable};
 use mezzo_harms::{Harm, HarmKind};
 
 use super::mounts::distinct_indexes;
-use super::{Plan, Transition};
 use crate::sets::VolumeSet;
-use crate::{Catalog, VolumeRecord};
+use crate::{Catalog, Plan, Transition, VolumeRecord};
 
 pub(crate) struct VolumeEffects<'a> {
     project: PathId,

@@ -19,8 +19,9 @@ use std::sync::Arc;
 use mezzo_apps_model::project::{ReleaseId, ReleaseKind, Stay};
 use mezzo_apps_model::{App, OnFailure, PathId};
 
-use super::{Draft, ReleasePlan, order};
+use super::{Draft, order};
 use crate::inspection::InspectionFindings;
+use crate::plan::ReleasePlan;
 use crate::projects::{Before, Undo};
 use crate::workload::Workload;
 use crate::workloads::Workloads;

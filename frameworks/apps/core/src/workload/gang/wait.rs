@@ -13,12 +13,12 @@ use mezzo_toolkit::{Backoff, BackoffPolicy};
 use mezzo_types::{AgentId, Now};
 
 use super::declined_offers::DeclinedOffers;
-use super::delays::backoff_policy;
-use crate::gangs::placement::GangPlan;
-use crate::gangs::run_queue::SHORT_DELAY;
 use crate::offer::Offer;
 use crate::round::Round;
 use crate::timers::{AppTimer, Timer};
+use crate::workload::delays::backoff_policy;
+use crate::workload::gang::SHORT_DELAY;
+use crate::workload::gang::placement::GangPlan;
 
 /// The pauses between tries that have started nothing. They keep a lasting conflict from becoming a
 /// tight loop.
@@ -27,7 +27,7 @@ const PAUSES: BackoffPolicy =
 
 /// A new leader starts over with an empty state.
 #[derive(Default)]
-pub(super) struct GangWait {
+pub(in crate::workload) struct GangWait {
     pub declined: DeclinedOffers,
     /// Number of ranks that fitted into each agent's last offer, unless that is 0.
     room: BTreeMap<AgentId, u32>,

@@ -18,7 +18,8 @@ use mezzo_apps_model::{App, PathId, ProjectMount, VolumeKey};
 use mezzo_apps_volumes::{PROJECT_VOLUMES_MAX, VolumeTable};
 use mezzo_toolkit::{AgentProfile, Operator, Placement};
 
-use super::{CarryOver, Draft, MountError};
+use super::{Draft, MountError};
+use crate::plan::CarryOver;
 use crate::sets::VolumeSet;
 use crate::{VolumeId, VolumeRecord};
 

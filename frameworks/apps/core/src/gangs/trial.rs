@@ -15,17 +15,18 @@ use mezzo_toolkit::{
 };
 use mezzo_types::{AgentId, Quantities, ResourceName, Resources, UNRESERVED_ROLE};
 
-use super::gang_misfit::{GangMisfit, Shortfall};
-use super::relief::relieve;
-use super::{AppUsage, Listing, UNAVAILABLE, is_available};
-use crate::Config;
 use crate::built_images::ImageView;
 use crate::cluster::Cluster;
-use crate::gangs::placement::tied_groups;
+use crate::gangs::app_usage::AppUsage;
+use crate::gangs::misfit::{GangMisfit, Shortfall};
 use crate::offer::Offer;
 use crate::quota::{Quotas, Shortage, quantities_of};
 use crate::round::Round;
+use crate::trial::relief::relieve;
+use crate::trial::{UNAVAILABLE, is_available};
 use crate::workload::check_machine;
+use crate::workload::gang::placement::tied_groups;
+use crate::{Config, Listing};
 
 /// The number of a gang's tasks on each agent.
 pub(crate) type Places = BTreeMap<AgentId, u32>;

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use crate::quota::Shortage;
-use crate::workload::counted;
+use crate::words::counted;
 
 /// Maximum number of agents that a reason names.
 const NAMED_AGENTS_MAX: usize = 3;

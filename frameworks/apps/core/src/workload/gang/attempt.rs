@@ -30,12 +30,13 @@ use mezzo_types::Now;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-use super::instances::Instances;
-use super::runs::Runs;
-use super::target::is_active;
-use crate::cluster::{Cluster, InstanceEngine};
+use crate::cluster::Cluster;
 use crate::instance::Phase;
+use crate::reservation_id::InstanceEngine;
 use crate::round::Round;
+use crate::workload::instances::Instances;
+use crate::workload::runs::Runs;
+use crate::workload::target::is_active;
 use crate::{Goal, Instance, InstanceId};
 
 /// Maximum length of the cause of an attempt's end. The job's record has a cause for each run.
@@ -43,7 +44,7 @@ const CAUSE_CHARS_MAX: usize = 400;
 const SHUTDOWN: &str = "its machine has shut down";
 
 #[derive(Serialize, Deserialize)]
-pub(super) struct GangAttempt {
+pub(in crate::workload) struct GangAttempt {
     pub run: u64,
     /// The settings at the launch.
     gang: Gang,
@@ -56,7 +57,7 @@ pub(super) struct GangAttempt {
 }
 
 /// The work that an attempt leaves to its run.
-pub(super) enum Sequel {
+pub(in crate::workload) enum Sequel {
     /// The run has ended.
     Nothing,
     /// The next attempt follows a failure.
@@ -208,12 +209,12 @@ impl GangAttempt {
 }
 
 /// Returns whether a rank has a task that is meant to continue.
-pub(super) fn is_live(rank: &Instance) -> bool {
+pub(in crate::workload) fn is_live(rank: &Instance) -> bool {
     !rank.is_idle() && !rank.task.stopping
 }
 
 /// Stops all ranks for good. The gate refuses that during a hold.
-pub(super) fn stop_ranks(
+pub(in crate::workload) fn stop_ranks(
     instances: &mut Instances,
     round: &mut Round,
     cluster: &mut Cluster,
@@ -229,7 +230,7 @@ pub(super) fn stop_ranks(
 
 /// Returns the unreachable ranks to give up. If no rank is reachable, the masters may be cut off
 /// from a gang that works, so the rules for [all jobs](super::unreachable) apply.
-pub(super) fn lost_ranks(instances: &Instances) -> Vec<InstanceId> {
+pub(in crate::workload) fn lost_ranks(instances: &Instances) -> Vec<InstanceId> {
     let is_reachable = |rank: &Instance| rank.confirmed && is_active(rank) && !rank.is_suspect();
     if !instances.iter().any(is_reachable) {
         return Vec::new();
@@ -239,7 +240,7 @@ pub(super) fn lost_ranks(instances: &Instances) -> Vec<InstanceId> {
 
 /// Returns a rank for whose address `waiting` waits. All ranks time out together, but only such a
 /// rank and its agent are to blame.
-pub(super) fn awaited_rank<'a>(
+pub(in crate::workload) fn awaited_rank<'a>(
     waiting: &Instance,
     instances: &'a Instances,
 ) -> Option<&'a Instance> {
@@ -250,14 +251,14 @@ pub(super) fn awaited_rank<'a>(
 }
 
 /// Returns whether the agent of a rank has reported a pull, but not yet the address that follows.
-pub(super) fn is_pulling(rank: &Instance) -> bool {
+pub(in crate::workload) fn is_pulling(rank: &Instance) -> bool {
     rank.app.gang().is_some()
         && rank.task.state == TaskState::TaskStarting
         && rank.task.addresses.is_empty()
 }
 
 /// Describes the first pull for which all ranks wait.
-pub(super) fn describe_pull(instances: &Instances) -> Option<String> {
+pub(in crate::workload) fn describe_pull(instances: &Instances) -> Option<String> {
     let Instance { index, agent, .. } = instances.iter().find(|rank| is_pulling(rank))?;
     let host = agent.name();
     Some(format!(
@@ -268,7 +269,7 @@ pub(super) fn describe_pull(instances: &Instances) -> Option<String> {
 
 /// Describes the wait for the last tasks of an attempt that cannot go on. Returns `None` once only
 /// a user can end that wait.
-pub(super) fn describe_teardown(instances: &Instances) -> Option<String> {
+pub(in crate::workload) fn describe_teardown(instances: &Instances) -> Option<String> {
     match instances.iter().find(|rank| rank.awaits_kill()) {
         Some(rank) if rank.is_unreachable() => None,
         Some(rank) => Some(format!(

@@ -3,7 +3,7 @@
 use mezzo_apps_model::{App, PathId, Route};
 use serde::{Deserialize, Serialize};
 
-use super::Claim;
+use crate::Claim;
 
 /// A way for clients to reach an app.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]

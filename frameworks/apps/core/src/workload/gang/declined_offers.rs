@@ -26,7 +26,7 @@ struct Declined {
 
 /// The last offer of each agent, if it had room for a rank.
 #[derive(Default)]
-pub(super) struct DeclinedOffers(BTreeMap<AgentId, Declined>);
+pub(in crate::workload) struct DeclinedOffers(BTreeMap<AgentId, Declined>);
 
 impl DeclinedOffers {
     /// Stores the `current` offers, and returns the earlier offers of the other agents whose

@@ -1,4 +1,4 @@
-//! The dependencies and volumes with which an app or job has completed.
+//! Finds the completed apps and jobs that must run again.
 //!
 //! A migration that has filled a database says nothing about the next database. Each file therefore
 //! repeats the completions whose basis no longer exists.
@@ -10,11 +10,9 @@ use std::collections::BTreeSet;
 
 use mezzo_apps_model::{App, PathId};
 use mezzo_apps_volumes::Volumes;
-use serde::{Deserialize, Serialize};
 
 use super::{Draft, order};
-use crate::VolumeId;
-use crate::workload::Workload;
+use crate::workload::{Basis, BasisPart, Workload};
 use crate::workloads::Workloads;
 
 /// Maximum numbers of apps in a basis, and of volumes for each app. Each write of a workload's
@@ -22,26 +20,11 @@ use crate::workloads::Workloads;
 const APPS_MAX: usize = 32;
 const VOLUMES_MAX: usize = 8;
 
-/// The app that has completed, and its direct and indirect dependencies.
-#[derive(Serialize, Deserialize)]
-#[serde(transparent)]
-pub(crate) struct Basis {
-    parts: Vec<Part>,
-}
-
-#[derive(Serialize, Deserialize)]
-struct Part {
-    app: PathId,
-    code: String,
-    /// The lineages of the volumes, which a move does not change.
-    volumes: Vec<VolumeId>,
-}
-
 impl Basis {
     /// Describes the present state. `stored` is a draft without changes.
     pub fn of(id: &PathId, stored: &Draft, volumes: &Volumes) -> Basis {
         let apps = involved_apps(id, stored).into_iter().filter_map(|id| stored.app(id));
-        Basis { parts: apps.map(|app| Part::of(app, volumes)).collect() }
+        Basis { parts: apps.map(|app| BasisPart::of(app, volumes)).collect() }
     }
 
     /// Gives a new release to each app of a file whose basis no longer exists.
@@ -67,13 +50,13 @@ impl Basis {
     }
 }
 
-impl Part {
-    fn of(app: &App, volumes: &Volumes) -> Part {
+impl BasisPart {
+    fn of(app: &App, volumes: &Volumes) -> BasisPart {
         let mounted = volumes.of_project(&app.volume_project()).filter(|volume| {
             volume.claims_name() && app.mounts().iter().any(|mount| mount.name == volume.key().name)
         });
         let lineages = mounted.map(|volume| volume.lineage().clone());
-        Part {
+        BasisPart {
             app: app.id.clone(),
             code: app.code_hash(),
             volumes: lineages.take(VOLUMES_MAX).collect(),

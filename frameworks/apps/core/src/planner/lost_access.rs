@@ -8,8 +8,7 @@ use std::collections::BTreeSet;
 use mezzo_apps_model::{App, PathId};
 use mezzo_harms::{Harm, HarmKind, name_list};
 
-use super::{Plan, Transition};
-use crate::Catalog;
+use crate::{Catalog, Plan, Transition};
 
 /// The losses that the first segments of existing apps cause.
 #[derive(Default)]

@@ -5,10 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use mezzo_apps_model::{Invalid, PathId};
 
-use super::{Action, ActionKind, Draft, Plan, Transition};
-use crate::Instance;
-use crate::workload::{Awaited, Workload};
+use super::Draft;
+use crate::plan::Awaited;
+use crate::workload::Workload;
 use crate::workloads::Workloads;
+use crate::{Action, ActionKind, Instance, Plan, Transition};
 
 /// Maximum number of dependencies that a plan examines for its releases. A group that depends on
 /// another group needs the product of their sizes.

@@ -6,7 +6,8 @@ use std::ops::RangeInclusive;
 use mezzo_apps_model::{App, Invalid};
 
 use super::Draft;
-use crate::catalog::{Claim, RouteVerdict, dns_name};
+use crate::Claim;
+use crate::catalog::{RouteVerdict, dns_name};
 
 /// Replaces each service port that is 0 with a free port of `range`.
 pub(super) fn assign_service_ports(

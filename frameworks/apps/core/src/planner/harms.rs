@@ -11,11 +11,12 @@ use mezzo_apps_volumes::Volumes;
 use mezzo_harms::{Harm, HarmKind};
 
 pub(crate) use self::overwrites::only_restarts;
-use super::{CarryOver, LostAccess, Plan, VolumeEffects};
+use super::{LostAccess, VolumeEffects};
 use crate::cluster::Cluster;
+use crate::plan::CarryOver;
 use crate::projects::Projects;
 use crate::workloads::Workloads;
-use crate::{Catalog, Request};
+use crate::{Catalog, Plan, Request};
 
 /// A plan, with the state that it would change.
 pub(crate) struct Harms<'a> {

@@ -1,9 +1,9 @@
 //! The reasons why a definition cannot have its mounts.
 
 use mezzo_apps_model::{Invalid, PathId, VolumeKey};
+use mezzo_apps_volumes::PROJECT_VOLUMES_MAX;
 
 use super::mounts::PROJECT_MOUNTS_MAX;
-use mezzo_apps_volumes::PROJECT_VOLUMES_MAX;
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum MountError {

@@ -1,0 +1,21 @@
+//! The dependencies and volumes with which an app or job has completed.
+
+use mezzo_apps_model::PathId;
+use serde::{Deserialize, Serialize};
+
+use crate::VolumeId;
+
+/// The app that has completed, and its direct and indirect dependencies.
+#[derive(Serialize, Deserialize)]
+#[serde(transparent)]
+pub(crate) struct Basis {
+    pub parts: Vec<BasisPart>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct BasisPart {
+    pub app: PathId,
+    pub code: String,
+    /// The lineages of the volumes, which a move does not change.
+    pub volumes: Vec<VolumeId>,
+}
