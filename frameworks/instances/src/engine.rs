@@ -15,8 +15,8 @@ use crate::deliberate_bug::{Bug, is_on};
 use crate::kills::Kills;
 use crate::reconciliation::{Reconciliation, reconcile_call};
 use crate::{
-    Deletion, Demands, Doubt, Hold, Holds, Reservation, Search, Standing, Stop, Stray, Wait, gate,
-    has_ended,
+    Deletion, Demands, Doubt, Hold, Holds, Reservation, Search, Stop, Stray, TaskRelation, Wait,
+    gate, has_ended,
 };
 
 /// Maximum number of reservations that one offer destroys, which keeps its ACCEPT within the
@@ -202,29 +202,29 @@ impl<O: Ord + Clone, R: Ord + Clone + Display + FromStr> Engine<O, R> {
     }
 
     /// Applies the status of a task. Pass every status, after the records have got it.
-    pub fn update(&mut self, now: Now, owner: &O, status: &TaskStatus, standing: Standing) {
+    pub fn update(&mut self, now: Now, owner: &O, status: &TaskStatus, relation: TaskRelation) {
         let task = TaskId::from(&status.task_id);
-        self.reconciliation.update(now, &task, status, standing);
+        self.reconciliation.update(now, &task, status, relation);
 
         let state = status.state();
         // A task that a user has killed is no reason for a new hold.
-        let is_stray = standing == Standing::Stray
+        let is_stray = relation == TaskRelation::Stray
             && !has_ended(state)
             && (self.holds.has_stray(owner, task.as_str()) || !self.kills.is_requested(&task));
 
-        match (state, standing) {
+        match (state, relation) {
             _ if has_ended(state) => self.kills.cancel(&task),
             // The master answers a kill with the same state. If the task returns, its next status
             // leads to a new kill.
             (TaskState::TaskUnreachable, _) => self.kills.cancel(&task),
             (TaskState::TaskKilling, _) => self.kills.answered(now, &task),
-            (_, Standing::Obsolete) => self.kills.add(owner, task.clone(), Stop::Retire),
-            (_, Standing::Stray) if is_on(Bug::KillsStrays) => {
+            (_, TaskRelation::Obsolete) => self.kills.add(owner, task.clone(), Stop::Retire),
+            (_, TaskRelation::Stray) if is_on(Bug::KillsStrays) => {
                 self.kills.add(owner, task.clone(), Stop::Requested);
             }
             // An earlier kill must not hit the task after its adoption.
-            (_, Standing::Stray) => self.kills.cancel_unless_requested(&task),
-            (_, Standing::Recorded) => {}
+            (_, TaskRelation::Stray) => self.kills.cancel_unless_requested(&task),
+            (_, TaskRelation::Recorded) => {}
         }
 
         if is_stray {

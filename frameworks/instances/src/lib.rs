@@ -33,4 +33,4 @@ pub use gate::{Replacement, Stop, Wait};
 pub use holds::{Doubt, Hold, Holds, Location, Stray};
 pub use reservation::Reservation;
 pub use search::{Recovery, Search};
-pub use task::{Standing, has_ended};
+pub use task::{TaskRelation, has_ended};

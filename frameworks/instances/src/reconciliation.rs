@@ -7,7 +7,7 @@ use mezzo_proto::v1::{TaskState, TaskStatus};
 use mezzo_toolkit::{BackoffPolicy, Retries};
 use mezzo_types::{AgentId, Now, TaskId};
 
-use crate::Standing;
+use crate::TaskRelation;
 
 /// A new master reports a task only after its agent has registered, which takes from milliseconds
 /// to minutes.
@@ -33,7 +33,7 @@ impl Reconciliation {
         self.unanswered.insert(now, (task, agent));
     }
 
-    pub fn update(&mut self, now: Now, task: &TaskId, status: &TaskStatus, standing: Standing) {
+    pub fn update(&mut self, now: Now, task: &TaskId, status: &TaskStatus, relation: TaskRelation) {
         let Some(agent) = &status.agent_id else { return };
         let key = (task.clone(), agent.into());
 
@@ -41,7 +41,7 @@ impl Reconciliation {
         // not report by itself that the agent has returned or left.
         let is_inconclusive =
             matches!(status.state(), TaskState::TaskUnreachable | TaskState::TaskDropped);
-        if is_inconclusive && standing == Standing::Recorded {
+        if is_inconclusive && relation == TaskRelation::Recorded {
             self.unanswered.insert(now, key);
         } else {
             self.unanswered.remove(&key);

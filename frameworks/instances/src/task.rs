@@ -5,7 +5,7 @@ use mezzo_types::is_terminal;
 
 /// The relation of a reported task to the scheduler's records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Standing {
+pub enum TaskRelation {
     /// The records have the task.
     Recorded,
     /// The task may be newer than the records, or its record is unreadable. It keeps running, and

@@ -16,21 +16,21 @@ const LASTING: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/plugins/lasting_poli
 const SLOTS: usize = 8;
 
 /// Two frameworks that launch as many tasks as they can.
-struct Rivals {
+struct SameIndex {
     frameworks: [(Calls, Events); 2],
     /// The framework's index and the id of each task, oldest first.
     tasks: VecDeque<(usize, String)>,
     launched: usize,
 }
 
-impl Rivals {
+impl SameIndex {
     async fn connect(cluster: &Cluster) -> Self {
         let connect = async |role| {
             let framework = Framework::new(role, "root").roles([role]);
             Scheduler::connect(cluster.address(), framework).await.unwrap()
         };
         let frameworks = [connect("a").await, connect("b").await];
-        Rivals { frameworks, tasks: VecDeque::new(), launched: 0 }
+        SameIndex { frameworks, tasks: VecDeque::new(), launched: 0 }
     }
 
     async fn fill(&mut self) {
@@ -86,7 +86,7 @@ async fn shares_follow_the_policy_even_while_the_plugin_hangs() {
     plugin.restart();
     cluster.options().master_flags = vec![format!("--allocation-policy={}", plugin.address())];
     cluster.start_master().and_then(|()| cluster.start_agent()).unwrap();
-    let mut rivals = Rivals::connect(&cluster).await;
+    let mut rivals = SameIndex::connect(&cluster).await;
     assert_eq!(rivals.shares_after(1).await, [4, 4]);
 
     replace(&weights, &json!({"a": 3, "b": 1}));

@@ -219,7 +219,7 @@ pub enum AdoptionMisfit {
         "{} on {} and {} on {} have the same index but different volumes; stop the wrong task with `mezzo kill`, which keeps its volumes",
         .0[0].0, .0[0].1, .0[1].0, .0[1].1
     )]
-    Rivals(Box<[(TaskId, String); 2]>),
+    SameIndex(Box<[(TaskId, String); 2]>),
 }
 
 /// A broken invariant, which is a bug in the scheduler.

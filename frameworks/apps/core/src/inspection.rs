@@ -80,7 +80,7 @@ pub(crate) enum InspectionStep {
 }
 
 #[derive(Clone, Copy, PartialEq)]
-enum InspectionStage {
+enum InspectionPhase {
     FirstRound,
     Stopping,
     SecondRound,
@@ -108,7 +108,7 @@ pub(crate) struct Inspection {
     questions: BTreeMap<(PathId, AgentId), OpenQuestion>,
     /// True if an agent would start a writer's old release; `None` until it has answered.
     consents: BTreeMap<(PathId, AgentId), Option<bool>>,
-    stage: InspectionStage,
+    phase: InspectionPhase,
     deadline_ns: u64,
 }
 
@@ -145,7 +145,7 @@ impl Inspection {
             running: BTreeSet::new(),
             questions: BTreeMap::new(),
             consents: BTreeMap::new(),
-            stage: InspectionStage::FirstRound,
+            phase: InspectionPhase::FirstRound,
             deadline_ns: 0,
         };
         inspection.begin_round(
@@ -187,7 +187,7 @@ impl Inspection {
         images: ImageView,
     ) -> InspectionStep {
         let is_late = round.now.mono_ns >= self.deadline_ns;
-        if self.stage == InspectionStage::Stopping {
+        if self.phase == InspectionPhase::Stopping {
             let has_tasks = |id: &&PathId| !self.writers[*id].live_instances(workloads).is_empty();
             let stopping = Vec::from_iter(self.running.iter().filter(has_tasks).cloned());
             if !stopping.is_empty() && !is_late {
@@ -195,7 +195,7 @@ impl Inspection {
             }
 
             self.obstacles.extend(stopping.into_iter().map(|id| (id, InspectionObstacle::NoStop)));
-            self.stage = InspectionStage::SecondRound;
+            self.phase = InspectionPhase::SecondRound;
             let stopped = std::mem::take(&mut self.running);
             self.begin_round(stopped, workloads, round);
         } else if is_late {
@@ -206,7 +206,7 @@ impl Inspection {
 
         let findings = self.findings();
         self.questions.retain(|(id, _), _| findings.is_unchanged(id));
-        if self.questions.is_empty() && self.stage != InspectionStage::FirstRound {
+        if self.questions.is_empty() && self.phase != InspectionPhase::FirstRound {
             return InspectionStep::Conclude;
         }
         if self.questions.is_empty() && (self.collect_consents(workloads, round, images) || is_late)
@@ -278,7 +278,7 @@ impl Inspection {
             Some(InspectionObstacle::Doubt(_)) => !question.was_early,
             Some(_) => true,
             // An agent reports the end of a task before it has killed the task's other processes.
-            None => !changes.is_running || self.stage == InspectionStage::FirstRound,
+            None => !changes.is_running || self.phase == InspectionPhase::FirstRound,
         };
         let Some(changes) = answer.filter(is_final) else {
             question.due_ns = Some(now.plus(RETRY_DELAY));
@@ -341,7 +341,7 @@ impl Inspection {
             stop_time = stop_time.max(writer.stop_time());
         }
 
-        self.stage = InspectionStage::Stopping;
+        self.phase = InspectionPhase::Stopping;
         self.deadline_ns = round.now.plus(stop_time.saturating_add(PATIENCE));
     }
 

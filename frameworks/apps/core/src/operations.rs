@@ -27,11 +27,11 @@ mod saved_definitions;
 mod schedules;
 mod selection;
 mod set_work;
-mod standstill;
 mod step_run;
 mod stop_checks;
 mod storages;
 mod task_spec;
+mod task_stop;
 mod transfer;
 mod turns;
 mod wait;
@@ -47,7 +47,7 @@ use mezzo_apps_model::backup::{
 use mezzo_apps_model::{App, PathId, Timestamp};
 use mezzo_apps_volumes::{Selector, Volumes};
 use mezzo_backups::Kind;
-use mezzo_instances::Standing;
+use mezzo_instances::TaskRelation;
 use mezzo_proto::v1::TaskStatus;
 use mezzo_types::{AgentId, Now};
 
@@ -283,13 +283,13 @@ impl Operations {
     }
 
     /// Applies the status of a task that belongs to no app.
-    pub fn update(&mut self, status: &TaskStatus, parts: &mut Parts) -> Standing {
+    pub fn update(&mut self, status: &TaskStatus, parts: &mut Parts) -> TaskRelation {
         let Some(id) = RunningOperation::id_in(&status.task_id.value) else {
-            return Standing::Obsolete;
+            return TaskRelation::Obsolete;
         };
         match self.change(id) {
             Ok((operation, storages)) => operation.update(status, storages, parts),
-            Err(_) => Standing::Obsolete,
+            Err(_) => TaskRelation::Obsolete,
         }
     }
 
@@ -400,10 +400,10 @@ impl Operations {
             || view.round.config.no_launches
             || storage.is_none()
             || self.working_on(&selector).next().is_some()
-            || data
-                .home()
-                .is_some_and(|home| OperationWait::for_agent(home, &view.cluster.engine).is_some())
-            || data.silent_home(&selector, view).is_some()
+            || data.volume_agent().is_some_and(|volume_agent| {
+                OperationWait::for_agent(volume_agent, &view.cluster.engine).is_some()
+            })
+            || data.silent_agent(&selector, view).is_some()
             || check_availability(&selector, view).is_err();
         if !must_wait {
             let purpose = Purpose::Backup(settings_of(Some(&policy), Kind::Scheduled));
@@ -466,7 +466,7 @@ impl Operations {
 
     fn backups_of(&self, selector: &Selector, time: Timestamp, view: View) -> Option<SetBackups> {
         let data = Data::presumed(selector, view);
-        let home = data.home()?;
+        let volume_agent = data.volume_agent()?;
         let set = data.describe(selector);
         let policy = self.schedules.policy(&data);
         let policy = policy.as_ref();
@@ -481,8 +481,8 @@ impl Operations {
         let judged_at = running_backup.map_or(time, RunningOperation::started_at);
 
         Some(SetBackups {
-            agent_id: home.id.to_string(),
-            host: home.hostname.clone(),
+            agent_id: volume_agent.id.to_string(),
+            host: volume_agent.hostname.clone(),
             policy: policy.cloned(),
             has_storage: self.storage(&set.role).is_some(),
             refusal: refusal.or_else(|| Some(check_certainty(selector, view).err()?.to_string())),

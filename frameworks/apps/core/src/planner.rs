@@ -2,12 +2,12 @@
 //! images, orders the apps, and lists the harms.
 
 mod aliases;
-mod basis;
 mod built_images;
 mod carry_over;
 mod draft;
 mod harms;
 mod images;
+mod inputs;
 mod lost_access;
 mod mount_error;
 mod mounts;

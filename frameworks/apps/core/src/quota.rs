@@ -80,10 +80,15 @@ impl Quotas {
         None
     }
 
-    /// Returns whether the unused part of a guarantee that `role` does not share with `rival`
+    /// Returns whether the unused part of a guarantee that `role` does not share with `competitor`
     /// covers a resource of `needed`.
-    pub(crate) fn guarantees_against(&self, role: &str, rival: &str, needed: &Quantities) -> bool {
-        let is_own = |role: &&str| role_and_ancestors(rival).all(|other| other != *role);
+    pub(crate) fn guarantees_against(
+        &self,
+        role: &str,
+        competitor: &str,
+        needed: &Quantities,
+    ) -> bool {
+        let is_own = |role: &&str| role_and_ancestors(competitor).all(|other| other != *role);
         let own = role_and_ancestors(role).filter(is_own);
         own.filter_map(|role| self.roles.get(role)).any(|usage| {
             needed.iter().any(|(resource, needed)| {

@@ -62,7 +62,7 @@ use crate::sets::{self, Sets};
 use crate::store::{Store, Table};
 use crate::timers::Timer;
 use crate::wakeups::Wakeups;
-use crate::workload::{Basis, CommitAnswer, DeploymentProgress, Workload};
+use crate::workload::{CommitAnswer, CompletionInputs, DeploymentProgress, Workload};
 use crate::workloads::Workloads;
 use crate::{Catalog, Config, Effect, Input, Listing, RestoreError, volume_deletions};
 
@@ -366,7 +366,7 @@ impl Scheduler {
             };
             let is_held = self.review_hold(&id);
             self.review_measurements(&id);
-            self.review_basis(&id);
+            self.review_inputs(&id);
 
             let is_deploying = self.is_pending(&id);
             let is_inspected = self.is_inspected(&id);
@@ -473,13 +473,13 @@ impl Scheduler {
     }
 
     /// Stores the dependencies and volumes with which an app or job has just completed.
-    fn review_basis(&mut self, id: &PathId) {
+    fn review_inputs(&mut self, id: &PathId) {
         if let Some(workload) = self.workloads.get_mut(id)
             && workload.take_new_completion()
         {
             let stored = Draft::new(&self.catalog, &self.round.config, self.round.time());
-            let basis = Basis::of(id, &stored, &self.volumes);
-            workload.set_basis(basis, &mut self.round.store);
+            let inputs = CompletionInputs::of(id, &stored, &self.volumes);
+            workload.set_inputs(inputs, &mut self.round.store);
         }
     }
 

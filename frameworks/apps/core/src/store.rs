@@ -334,7 +334,7 @@ impl Store {
             if changes.iter().map(size).sum::<usize>() <= self.batch_bytes_max {
                 return Some(changes).filter(|changes| !changes.is_empty());
             }
-            self.stage(changes);
+            self.phase(changes);
         }
 
         let mut bytes = 0;
@@ -346,7 +346,7 @@ impl Store {
         Some(self.writes.drain(..count).collect())
     }
 
-    fn stage(&mut self, changes: Batch) {
+    fn phase(&mut self, changes: Batch) {
         for (key, value) in &changes {
             let value = value.clone().unwrap_or_default();
             self.writes.push_back((format!("{STAGED}{key}"), Some(value)));

@@ -22,10 +22,10 @@
 
 mod findings;
 mod misfit;
-pub(crate) mod relief;
 mod relocation;
 mod service;
 mod step;
+pub(crate) mod without_gangs;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -36,10 +36,10 @@ use mezzo_types::{AgentId, NetworkMode, Quantities, Resources};
 
 use findings::{ObstacleCause, TrialFindings};
 use misfit::{Closest, Misfit};
-use relief::Relief;
 pub(crate) use relocation::without_room_elsewhere;
 pub(crate) use service::PlannedApp;
 use step::{Step, StepKind};
+use without_gangs::WithoutGangs;
 
 use crate::Listing;
 use crate::built_images::ImageView;
@@ -87,7 +87,7 @@ pub(crate) struct Trial<'a> {
     images: ImageView<'a>,
     placements: Placements,
     networks: BTreeMap<PathId, NetworkMode>,
-    /// The free resources of the agents that the steps or a [`Relief`] have changed.
+    /// The free resources of the agents that the steps or a [`WithoutGangs`] have changed.
     free: BTreeMap<AgentId, Resources>,
     quotas: Quotas,
     balances: BTreeMap<String, Balance>,
@@ -111,7 +111,7 @@ impl<'a> Trial<'a> {
             services.iter().map(|service| (service.app.id.clone(), service.empty_placement()));
         let networks =
             services.iter().map(|service| (service.app.id.clone(), service.app.task_network()));
-        let Relief { free, quotas } = Relief::of(listing, &cluster.engine);
+        let WithoutGangs { free, quotas } = WithoutGangs::of(listing, &cluster.engine);
         let mut trial = Trial {
             listing,
             round,
@@ -245,7 +245,7 @@ impl<'a> Trial<'a> {
 
         if step.kind != StepKind::StartFirst {
             // A room stays reserved through an update, so only its growth passes the quotas.
-            if step.home.is_some() {
+            if step.volume_agent.is_some() {
                 let kept = held.clone();
                 held.subtract_all(&needed);
                 needed.subtract_all(&kept);
@@ -276,8 +276,8 @@ impl<'a> Trial<'a> {
         pass: Pass,
     ) -> Result<(&'a ListedAgent, Resources), PlacementFailure> {
         let listing = self.listing;
-        let positions: Box<dyn Iterator<Item = usize>> = match &step.home {
-            Some(home) => Box::new(listing.position(&home.id).into_iter()),
+        let positions: Box<dyn Iterator<Item = usize>> = match &step.volume_agent {
+            Some(volume_agent) => Box::new(listing.position(&volume_agent.id).into_iter()),
             None => {
                 // A replacement that stays on its agent displaces no other step.
                 let own = step.old.as_ref().and_then(|old| listing.position(&old.agent));
@@ -296,7 +296,7 @@ impl<'a> Trial<'a> {
             let offer = Offer::imagine(agent, &step.app.role, &self.offered(agent, step, pass));
             match self.check(step, agent, &offer, pass) {
                 Ok(taken) => {
-                    if pass == Pass::Current && step.home.is_none() && step.old.is_none() {
+                    if pass == Pass::Current && step.volume_agent.is_none() && step.old.is_none() {
                         self.cursor = position;
                     }
                     return Ok((agent, taken));
@@ -365,7 +365,7 @@ impl<'a> Trial<'a> {
     /// As in a launch, an instance has no other agent than that of its volumes, so neither its
     /// constraints nor the agent's problems apply there.
     fn check_instance(&self, app: &App, step: &Step, offer: &Offer) -> Vec<Mismatch> {
-        match (step.home, self.networks.get(&app.id)) {
+        match (step.volume_agent, self.networks.get(&app.id)) {
             (None, Some(network)) => {
                 check_agent(app, network, offer, &self.placements, self.cluster, self.images)
             }

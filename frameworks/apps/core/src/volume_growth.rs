@@ -25,7 +25,7 @@ const THRESHOLD_PERCENT: u64 = 80;
 const TARGET_PERCENT: u64 = 150;
 /// Size, in percent of the use, that must be within reach to end a refusal. The gap keeps a
 /// database that grows and compacts from flapping.
-const RELIEF_PERCENT: u64 = 165;
+const AFTER_REFUSAL_PERCENT: u64 = 165;
 /// Gain of free space from which declined offers are worth another look.
 const FREED_MB_MIN: u64 = 64;
 /// Time after which a growth that no offer has advanced counts as refused.
@@ -222,7 +222,7 @@ impl Sizing<'_> {
         let is_stalled = wait.is_some_and(|(_, since_ns)| now.since(since_ns) >= OFFER_TIMEOUT);
 
         let was_refused = previous.is_some_and(|previous| previous.refusal.is_some());
-        let percent = if was_refused { RELIEF_PERCENT } else { TARGET_PERCENT };
+        let percent = if was_refused { AFTER_REFUSAL_PERCENT } else { TARGET_PERCENT };
         let is_short =
             self.fixed_mb.unwrap_or(self.percent_of_use_mb(percent)) > self.reachable_mb();
 

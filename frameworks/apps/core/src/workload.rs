@@ -2,7 +2,6 @@
 //! effect, stops surplus instances, and reports the missing instances to the launch queue.
 
 mod adoption;
-mod basis;
 mod conditions;
 mod crashes;
 mod delays;
@@ -13,6 +12,7 @@ mod failed_starts;
 mod failures;
 pub(crate) mod gang;
 mod growth;
+mod inputs;
 mod instances;
 mod launch;
 mod launch_checks;
@@ -53,7 +53,6 @@ use mezzo_toolkit::Placement;
 use mezzo_types::Now;
 use serde::{Deserialize, Serialize};
 
-pub(crate) use basis::{Basis, BasisPart};
 pub(crate) use crashes::last_failure;
 use delays::DelayChange;
 pub(crate) use demands::{PLACE_DEMANDS_MAX, may_preempt_anywhere};
@@ -62,6 +61,7 @@ pub use failures::Failure;
 use failures::Failures;
 use gang::attempt::{GangAttempt, Sequel};
 use gang::wait::GangWait;
+pub(crate) use inputs::{AppInputs, CompletionInputs};
 use instances::Instances;
 pub(crate) use launch::{LaunchOrder, check_machine};
 use launch_checks::LaunchChecks;
@@ -79,7 +79,7 @@ use runs::Runs;
 use scale_order::StopOrder;
 pub(crate) use scale_order::volumes_to_reclaim;
 use scaling::Scaling;
-use target::{Mark, RolloutStage, Target, WorkloadKind};
+use target::{Mark, RolloutPhase, Target, WorkloadKind};
 pub(crate) use tasks::CommitAnswer;
 
 use crate::autoscaler::Autoscaler;
@@ -124,7 +124,8 @@ pub(crate) struct WorkloadRecord {
     replacements: Replacements,
     /// The state of the app's dependencies and volumes at its last completion.
     #[serde(skip_serializing_if = "Option::is_none")]
-    basis: Option<Basis>,
+    #[serde(rename = "basis")]
+    inputs: Option<CompletionInputs>,
     /// Set while the newest release is an update that its responses can fail.
     #[serde(skip_serializing_if = "Option::is_none")]
     response_check: Option<ResponseCheck>,
@@ -161,7 +162,7 @@ pub(crate) struct Workload {
     quota: QuotaState,
     awaited_writer: Option<Writer>,
     autoscaler: Autoscaler,
-    /// True if a task has completed in this round, so that `basis` is out of date.
+    /// True if a task has completed in this round, so that `inputs` is out of date.
     has_new_completion: bool,
 }
 
@@ -556,20 +557,20 @@ impl Workload {
         }
     }
 
-    /// Returns whether a completion since the last call needs [`set_basis`](Self::set_basis).
+    /// Returns whether a completion since the last call needs [`set_inputs`](Self::set_inputs).
     pub fn take_new_completion(&mut self) -> bool {
         std::mem::take(&mut self.has_new_completion) && self.app().repeats_after_changes()
     }
 
-    pub fn set_basis(&mut self, basis: Basis, store: &mut Store) {
-        self.record.basis = Some(basis);
+    pub fn set_inputs(&mut self, inputs: CompletionInputs, store: &mut Store) {
+        self.record.inputs = Some(inputs);
         self.save(store);
     }
 
-    /// Returns the basis of the completion that keeps the newest release from running.
-    pub fn basis(&self) -> Option<&Basis> {
+    /// Returns the inputs of the completion that keeps the newest release from running.
+    pub fn inputs(&self) -> Option<&CompletionInputs> {
         let has_completion = self.kind() == WorkloadKind::Job || self.completed() > 0;
-        if has_completion && self.releases.is_proven() { self.record.basis.as_ref() } else { None }
+        if has_completion && self.releases.is_proven() { self.record.inputs.as_ref() } else { None }
     }
 
     /// Acts on the changes since the last call.
@@ -829,7 +830,7 @@ impl Workload {
             self.next_launches().1 > 0 || self.unplaced().chain(self.misfits()).next().is_some()
         };
         if is_waiting
-            && target.stage == RolloutStage::Rolling
+            && target.phase == RolloutPhase::Rolling
             && self.instances.count(Mark::Placed) == 0
         {
             round.ensure_timer(Timer::App(self.id().clone(), AppTimer::StandIn), STAND_IN_DELAY);

@@ -7,7 +7,7 @@
 //! if its volumes are unchanged.
 //!
 //! A *completed* instance has exited with 0. It counts as deployed, keeps its room, and has no task
-//! in `/v2`. It runs again after a new release, a restart, or a change of its basis.
+//! in `/v2`. It runs again after a new release, a restart, or a change of its inputs.
 
 use serde::{Deserialize, Serialize};
 

@@ -39,6 +39,6 @@ pub use networks::AllowedNetworks;
 pub use notifier::Notifier;
 pub use records::{RECORD_PREFIX, TargetRecords};
 pub use request::{Ticket, WebhookRequest};
-pub use target::{Rights, Round, TargetSecrets};
+pub use target::{DeliveryRound, Rights, TargetSecrets};
 pub use target_id::TargetId;
 pub use template::{TemplateError, render};

@@ -12,7 +12,7 @@ use crate::outbox::Outbox;
 use crate::records::{NETWORKS_KEY, PROGRESS_PREFIX, SETTINGS_PREFIX, progress_key, settings_key};
 use crate::target::NotificationTarget;
 use crate::{
-    AllowedNetworks, Round, TargetError, TargetId, TargetRecords, TargetSecrets, Ticket,
+    AllowedNetworks, DeliveryRound, TargetError, TargetId, TargetRecords, TargetSecrets, Ticket,
     WebhookRequest,
 };
 
@@ -180,7 +180,7 @@ impl Notifier {
 
     /// Returns the requests to send after storing the [records](Self::records). A round without
     /// news visits no target.
-    pub fn advance(&mut self, round: &Round<'_>) -> Vec<WebhookRequest> {
+    pub fn advance(&mut self, round: &DeliveryRound<'_>) -> Vec<WebhookRequest> {
         let pass = Some(round.journal.sequence());
         if self.last_pass == pass && !self.deadline_ns.is_some_and(|time| round.now.reached(time)) {
             return Vec::new();

@@ -39,7 +39,7 @@ pub trait Rights: Sync {
 }
 
 /// The scheduler's state at the end of a round.
-pub struct Round<'a> {
+pub struct DeliveryRound<'a> {
     pub now: Now,
     pub journal: &'a Journal,
     pub rights: &'a dyn Rights,
@@ -169,7 +169,7 @@ impl NotificationTarget {
     /// Adds the requests that are due, and returns the time at which to call again.
     pub fn advance(
         &mut self,
-        round: &Round<'_>,
+        round: &DeliveryRound<'_>,
         requests: &mut Vec<WebhookRequest>,
     ) -> Option<u64> {
         self.check_author(round.rights);

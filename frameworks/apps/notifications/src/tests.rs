@@ -10,7 +10,7 @@ use mezzo_journal::{Entry, Journal, Kind, Note, Subject, SubjectKind};
 use mezzo_types::Now;
 
 use crate::api::NewTarget;
-use crate::{Message, Notifier, Rights, Round, TargetId, TargetSecrets, WebhookRequest};
+use crate::{DeliveryRound, Message, Notifier, Rights, TargetId, TargetSecrets, WebhookRequest};
 
 /// The app that no author may view.
 const HIDDEN: &str = "/shop/hidden";
@@ -81,7 +81,7 @@ impl World {
     }
 
     fn round(&mut self) -> Vec<WebhookRequest> {
-        let requests = self.notifier.advance(&Round {
+        let requests = self.notifier.advance(&DeliveryRound {
             now: self.now,
             journal: &self.journal,
             rights: &self.authors,

@@ -12,7 +12,7 @@ use mezzo_apps_core::{
 use mezzo_apps_model::built::{ImageReport, ImageState};
 use mezzo_apps_model::routing::{PortRanges, RouterSettings};
 use mezzo_apps_model::{App, PathId, Route, Settings};
-use mezzo_apps_notifications::{Notifier, Round};
+use mezzo_apps_notifications::{DeliveryRound, Notifier};
 use mezzo_router_protocol::{Update, WakeState};
 use mezzo_scheduler_shell::{Background, Clock, JournalFeed, Term, join_host_port};
 use mezzo_sdk::state::{Entry, StateError};
@@ -412,7 +412,7 @@ impl State {
 
     /// Sends the journal's news to the targets of notifications. The core's writes must precede it.
     pub(super) async fn notify(&mut self, term: &mut Term) -> Result<(), StateError> {
-        let round = Round {
+        let round = DeliveryRound {
             now: self.now(),
             journal: self.core.journal(),
             rights: &*self.node,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mezzo_apps_notifications::{
-    AllowedNetworks, Notifier, RECORD_PREFIX, Round, TargetRecords, Ticket, WebhookRequest,
+    AllowedNetworks, DeliveryRound, Notifier, RECORD_PREFIX, TargetRecords, Ticket, WebhookRequest,
 };
 use mezzo_scheduler_shell::Term;
 use mezzo_sdk::state::{Batch, Entry, Lease, StateError};
@@ -55,7 +55,7 @@ impl Sender {
     pub(crate) async fn finish_round(
         &mut self,
         notifier: &mut Notifier,
-        round: Round<'_>,
+        round: DeliveryRound<'_>,
         term: &mut Term,
     ) -> Result<(), StateError> {
         let now = round.now;

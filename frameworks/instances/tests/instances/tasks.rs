@@ -2,21 +2,21 @@
 
 use std::collections::VecDeque;
 
-use mezzo_instances::{Doubt, Effect, Standing, Stop, Wait};
+use mezzo_instances::{Doubt, Effect, Stop, TaskRelation, Wait};
 use mezzo_proto::v1::TaskState::{TaskKilled, TaskKilling, TaskRunning, TaskUnreachable};
 use mezzo_proto::v1::scheduler::Call;
 use mezzo_proto::v1::{self, TaskState};
 
 use crate::{DB, Engine, at, engine};
 
-fn report(engine: &mut Engine, task: &str, state: TaskState, standing: Standing) {
+fn report(engine: &mut Engine, task: &str, state: TaskState, relation: TaskRelation) {
     let status = v1::TaskStatus {
         task_id: v1::TaskId { value: task.to_owned() },
         agent_id: Some(v1::AgentId { value: "agent".to_owned() }),
         state: state as i32,
         ..v1::TaskStatus::default()
     };
-    engine.update(at(0), &DB, &status, standing);
+    engine.update(at(0), &DB, &status, relation);
 }
 
 fn calls(engine: &mut Engine, seconds: u64) -> impl Iterator<Item = Call> {
@@ -41,14 +41,14 @@ fn reconciled(engine: &mut Engine, seconds: u64) -> Vec<String> {
 #[test]
 fn repeats_a_kill_until_the_task_has_ended() {
     let engine = &mut engine();
-    report(engine, "a", TaskRunning, Standing::Obsolete);
+    report(engine, "a", TaskRunning, TaskRelation::Obsolete);
     assert_eq!(killed(engine, 0), ["a"]);
 
-    report(engine, "a", TaskKilling, Standing::Obsolete);
+    report(engine, "a", TaskKilling, TaskRelation::Obsolete);
     assert!(killed(engine, 29).is_empty());
     assert_eq!(killed(engine, 30), ["a"]);
 
-    report(engine, "a", TaskKilled, Standing::Obsolete);
+    report(engine, "a", TaskKilled, TaskRelation::Obsolete);
     assert!(killed(engine, 60).is_empty());
 }
 
@@ -60,7 +60,7 @@ fn unanswered_kills_delay_further_kills_for_one_interval() {
     }
     assert_eq!(killed(engine, 0).len(), 100);
 
-    report(engine, "0", TaskKilling, Standing::Recorded);
+    report(engine, "0", TaskKilling, TaskRelation::Recorded);
     assert_eq!(killed(engine, 0), ["100"]);
     assert!(killed(engine, 30).contains(&"101".to_owned()));
 }
@@ -70,7 +70,7 @@ fn hold_delays_all_kills_but_those_of_a_user() {
     let engine = &mut engine();
     engine.kill(&DB, "earlier".into(), Stop::Decided);
     engine.hold(at(0), &DB, Doubt::Backup);
-    report(engine, "obsolete", TaskRunning, Standing::Obsolete);
+    report(engine, "obsolete", TaskRunning, TaskRelation::Obsolete);
     assert_eq!(engine.check_stop(&DB, Stop::Shutdown), Err(Wait::Held));
     assert!(killed(engine, 0).is_empty());
 
@@ -99,11 +99,11 @@ fn matching_tasks_end_a_hold_once_the_master_has_had_time_to_report() {
 #[test]
 fn stray_that_a_user_kills_begins_no_new_hold() {
     let engine = &mut engine();
-    report(engine, "a", TaskRunning, Standing::Stray);
+    report(engine, "a", TaskRunning, TaskRelation::Stray);
     engine.kill_strays(&DB);
     engine.end_hold(at(0), &DB);
 
-    report(engine, "a", TaskKilling, Standing::Stray);
+    report(engine, "a", TaskKilling, TaskRelation::Stray);
     assert!(engine.holds.is_empty());
 }
 
@@ -111,7 +111,7 @@ fn stray_that_a_user_kills_begins_no_new_hold() {
 fn adopted_stray_survives_an_earlier_kill() {
     let engine = &mut engine();
     engine.kill(&DB, "a".into(), Stop::Decided);
-    report(engine, "a", TaskRunning, Standing::Stray);
+    report(engine, "a", TaskRunning, TaskRelation::Stray);
     engine.end_hold(at(0), &DB);
     assert!(killed(engine, 0).is_empty());
 }
@@ -119,30 +119,30 @@ fn adopted_stray_survives_an_earlier_kill() {
 #[test]
 fn stray_holds_its_owner_across_subscriptions_until_it_has_ended() {
     let engine = &mut engine();
-    report(engine, "a", TaskRunning, Standing::Stray);
+    report(engine, "a", TaskRunning, TaskRelation::Stray);
     assert_eq!(engine.subscribe(at(0), "f".into()), None);
     assert_eq!(reconciled(engine, 0), ["a"]);
-    report(engine, "a", TaskUnreachable, Standing::Stray);
+    report(engine, "a", TaskUnreachable, TaskRelation::Stray);
     assert!(!engine.review_hold(at(0), &DB, true));
 
-    report(engine, "a", TaskKilled, Standing::Stray);
+    report(engine, "a", TaskKilled, TaskRelation::Stray);
     assert!(engine.review_hold(at(0), &DB, true));
 }
 
 #[test]
 fn asks_about_an_unreachable_task_until_it_returns() {
     let engine = &mut engine();
-    report(engine, "a", TaskUnreachable, Standing::Recorded);
+    report(engine, "a", TaskUnreachable, TaskRelation::Recorded);
     assert_eq!([reconciled(engine, 0), reconciled(engine, 1)], [["a"], ["a"]]);
 
-    report(engine, "a", TaskRunning, Standing::Recorded);
+    report(engine, "a", TaskRunning, TaskRelation::Recorded);
     assert!(reconciled(engine, 60).is_empty());
 }
 
 #[test]
 fn unreachable_stray_does_not_keep_the_searches_frequent() {
     let engine = &mut engine();
-    report(engine, "a", TaskUnreachable, Standing::Stray);
+    report(engine, "a", TaskUnreachable, TaskRelation::Stray);
     engine.reconcile_strays(at(900), |_| true);
     assert!(engine.search.start_if_due(at(900)));
     assert!(!engine.search.start_if_due(at(1499)));

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use mezzo_harms::{Action, Impact};
-use mezzo_instances::Standing;
+use mezzo_instances::TaskRelation;
 use mezzo_journal::{Journal, Outages};
 use mezzo_proto::v1;
 use mezzo_toolkit::{OfferPool, WaitingTask, calls};
@@ -551,10 +551,10 @@ impl Scheduler {
         let cx = &mut self.cx;
         let may_lack_record =
             cx.was_restored || cx.unreadable.contains_key(name) || cx.unmanaged().has(name);
-        let standing = if may_lack_record { Standing::Stray } else { Standing::Obsolete };
+        let relation = if may_lack_record { TaskRelation::Stray } else { TaskRelation::Obsolete };
 
         let owner = OwnerId::Unmanaged(name.to_owned());
-        cx.engine.update(cx.now, &owner, status, standing);
+        cx.engine.update(cx.now, &owner, status, relation);
         cx.engine.review_hold(cx.now, &owner, false);
 
         // A recorded service with the same name has the DNS names.

@@ -95,13 +95,13 @@ impl<'a> ImageView<'a> {
 
     /// Looks an image up by its sources. Of several images, the image of `deployed` wins, and
     /// otherwise the latest.
-    /// `homes` are the agents with the volumes of the `deployed` app.
+    /// `volume_agents` are the agents with the volumes of the `deployed` app.
     pub fn find(
         self,
         time: Timestamp,
         query: &SourceQuery,
         deployed: Option<&App>,
-        homes: &[&AgentId],
+        volume_agents: &[&AgentId],
     ) -> ImageLookup {
         let SourceQuery { role, name, source_hash, .. } = query;
         let stays = |record: &ImageRecord| {
@@ -114,8 +114,10 @@ impl<'a> ImageView<'a> {
         };
 
         // Such an app could start no new image, and its old image may return with its data.
-        let is_stranded =
-            !homes.is_empty() && homes.iter().all(|home| !self.directory.state(home).serves());
+        let is_stranded = !volume_agents.is_empty()
+            && volume_agents
+                .iter()
+                .all(|volume_agent| !self.directory.state(volume_agent).serves());
         let suits =
             |record: &ImageRecord| self.is_served(record) || (is_stranded && is_deployed(record));
 

@@ -193,5 +193,5 @@ pub enum TransferError {
         "{host}, which has the volumes, does not answer; start its agent again, or if that machine \
          is lost, give up their data with `mezzo app replace {app}.{index}`"
     )]
-    SilentHome { host: String, app: PathId, index: u32 },
+    SilentVolumeAgent { host: String, app: PathId, index: u32 },
 }

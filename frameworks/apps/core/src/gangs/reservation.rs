@@ -418,7 +418,7 @@ impl GangReservation {
     }
 
     /// Returns the quotas as they would be if the holder gave way.
-    pub fn relieve(&self, now: Now, quotas: &Quotas) -> Quotas {
+    pub fn without_gangs(&self, now: Now, quotas: &Quotas) -> Quotas {
         let mut quotas = quotas.clone();
         if let Some(holder) = self.holder.as_ref().filter(|holder| holder.may_reserve) {
             quotas.release(&holder.app.role, &holder.reserved_at_most(now));
@@ -450,7 +450,7 @@ impl GangReservation {
         let Some(holder) = self.holder.as_ref().filter(|holder| holder.may_reserve) else { return };
         self.waiters.update(waiting, round);
 
-        let quotas = quotas.current(round.now).map(|quotas| self.relieve(round.now, quotas));
+        let quotas = quotas.current(round.now).map(|quotas| self.without_gangs(round.now, quotas));
         let gives_way = (self.waiters.advance_turns(round.now) && !is_on(Bug::GangYieldsToNothing))
             || quotas.is_some_and(|quotas| holder.competes_with_guarantees(&quotas));
         if gives_way != self.gives_way {

@@ -22,7 +22,7 @@ use crate::gangs::misfit::{GangMisfit, Shortfall};
 use crate::offer::Offer;
 use crate::quota::{Quotas, Shortage, quantities_of};
 use crate::round::Round;
-use crate::trial::relief::relieve;
+use crate::trial::without_gangs::without_gangs;
 use crate::trial::{UNAVAILABLE, is_available};
 use crate::workload::check_machine;
 use crate::workload::gang::placement::tied_groups;
@@ -148,7 +148,7 @@ impl<'a> GangTrial<'a> {
 
     /// Returns an offer in which the reservations for gangs count as free.
     fn imagine_unreserved(&self, agent: &ListedAgent, resources: &Resources) -> Offer {
-        Offer::imagine(agent, &self.app.role, &relieve(resources, &self.cluster.engine))
+        Offer::imagine(agent, &self.app.role, &without_gangs(resources, &self.cluster.engine))
     }
 
     /// Returns the number of tasks for which `pool` has the scalars, up to the gang's size.

@@ -6,7 +6,7 @@ use mezzo_types::{AgentId, Quantities, Resources, UNRESERVED_ROLE};
 use crate::Listing;
 use crate::cluster::Cluster;
 use crate::quota::{Quotas, Shortage};
-use crate::trial::relief::{Relief, relieve};
+use crate::trial::without_gangs::{WithoutGangs, without_gangs};
 use crate::trial::{CHECKS_MAX, is_available};
 
 /// The part that the reservation has in the wait of a task.
@@ -24,14 +24,14 @@ pub(crate) struct WaiterTrial<'a> {
     listing: &'a Listing,
     cluster: &'a Cluster,
     /// The quotas as they would be without the reservation.
-    relieved_quotas: Quotas,
+    quotas_without_gangs: Quotas,
     checks_left: usize,
 }
 
 impl<'a> WaiterTrial<'a> {
     pub fn new(listing: &'a Listing, cluster: &'a Cluster) -> WaiterTrial<'a> {
-        let relieved_quotas = Relief::of(listing, &cluster.engine).quotas;
-        WaiterTrial { listing, cluster, relieved_quotas, checks_left: CHECKS_MAX }
+        let quotas_without_gangs = WithoutGangs::of(listing, &cluster.engine).quotas;
+        WaiterTrial { listing, cluster, quotas_without_gangs, checks_left: CHECKS_MAX }
     }
 
     /// Tries a task on all agents. A reservation on one agent can block a task on another agent,
@@ -61,7 +61,11 @@ impl<'a> WaiterTrial<'a> {
             let resources = if may_evict { &agent.total } else { &agent.free };
             if is_available(agent, self.cluster)
                 && (task.agent.is_some() || !self.cluster.agents.awaits_maintenance(&agent.id))
-                && fits(task, &relieve(resources, &self.cluster.engine), &self.relieved_quotas)
+                && fits(
+                    task,
+                    &without_gangs(resources, &self.cluster.engine),
+                    &self.quotas_without_gangs,
+                )
                 && suits(&AgentProfile::of(&agent.empty_offer(&task.role)))
             {
                 if fits(task, resources, quotas) {

@@ -21,7 +21,7 @@ pub(super) struct Data {
     /// Further volumes that must be on the same agent, because an instance mounts both.
     pub neighbours: Vec<VolumeRecord>,
     /// The agent on which another operation fills such a further volume.
-    pub future_home: Option<AgentProfile>,
+    pub future_agent: Option<AgentProfile>,
     /// The definition and the index of each instance that uses the volumes, without one-off jobs.
     pub members: Vec<(Arc<App>, u32)>,
 }
@@ -43,7 +43,7 @@ impl Data {
             for key in set.volumes.difference(keys) {
                 data.neighbours.extend(volumes.current(key).cloned());
                 if let Some(new) = volumes.incoming(key) {
-                    data.future_home = Some(new.agent().clone());
+                    data.future_agent = Some(new.agent().clone());
                 }
             }
             data.members
@@ -72,7 +72,7 @@ impl Data {
     }
 
     /// Returns the agent of the volumes.
-    pub fn home(&self) -> Option<&AgentProfile> {
+    pub fn volume_agent(&self) -> Option<&AgentProfile> {
         self.volumes.iter().chain(&self.neighbours).next().map(|volume| volume.agent())
     }
 
@@ -118,14 +118,14 @@ impl Data {
 
     /// Returns the volumes' agent if it does not answer. Only the tasks show that an agent is
     /// unreachable, because such an agent has no condition.
-    pub fn silent_home(&self, selector: &Selector, view: View) -> Option<&AgentProfile> {
-        let home = self.home()?;
-        let condition = view.cluster.engine.conditions().get(&home.id);
+    pub fn silent_agent(&self, selector: &Selector, view: View) -> Option<&AgentProfile> {
+        let volume_agent = self.volume_agent()?;
+        let condition = view.cluster.engine.conditions().get(&volume_agent.id);
 
         let is_silent = condition.unconfirmed_since_unix_ns.is_some()
             || condition.suspicion.is_some()
             || selection::tasks(selector, view).iter().any(|user| user.is_suspect());
-        is_silent.then_some(home)
+        is_silent.then_some(volume_agent)
     }
 
     /// Checks that the records know all users of the volumes, and that a step's task would see the

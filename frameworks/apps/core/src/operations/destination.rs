@@ -188,7 +188,7 @@ impl Destination {
         let Some(offer) = offers.iter_mut().find(|offer| offer.agent().id == agent.id) else {
             return;
         };
-        let demand = self.demand(&data, is_home(agent, &data));
+        let demand = self.demand(&data, is_volume_agent(agent, &data));
         let outcome = match &mut self.volumes {
             Copies::Project(copies) => {
                 copies.reserve(offer, !self.is_sealed, parts.round, parts.cluster, parts.volumes)
@@ -218,19 +218,19 @@ impl Destination {
         // Another operation may have begun to fill the set since this operation has started.
         if let Choice::Any = self.choice
             && let Some(site) =
-                data.neighbours.first().map(|own| own.agent()).or(data.future_home.as_ref())
+                data.neighbours.first().map(|own| own.agent()).or(data.future_agent.as_ref())
         {
             candidates.retain(|offer| offer.agent().id == site.id);
         }
 
         candidates.sort_by_cached_key(|offer| {
             let agent = offer.agent();
-            let joins_project =
-                data.home().is_none() && view.volumes.has_project_on(&selector.owner, &agent.id);
+            let joins_project = data.volume_agent().is_none()
+                && view.volumes.has_project_on(&selector.owner, &agent.id);
             let crowding = first.map(|placement| placement.crowding(agent));
             let (_, mem_mb) = offer.room();
             (
-                !is_home(agent, data),
+                !is_volume_agent(agent, data),
                 view.cluster.is_short_of_memory(&agent.id),
                 crowding,
                 !joins_project,
@@ -257,7 +257,7 @@ impl Destination {
         view: View,
     ) -> Vec<Mismatch> {
         let View { round, cluster, volumes, images, .. } = view;
-        let stays = is_home(offer.agent(), data);
+        let stays = is_volume_agent(offer.agent(), data);
         let mut mismatches = Vec::new();
         if !matches!(self.choice, Choice::Only(_)) {
             mismatches.extend(offer.check_maintenance(round));
@@ -299,7 +299,7 @@ impl Destination {
         if !fits || apps.iter().any(|app| app.role != self.role) {
             return Err(OperationError::Changed);
         }
-        if is_home(agent, &data) {
+        if is_volume_agent(agent, &data) {
             return Ok(());
         }
 
@@ -345,8 +345,8 @@ impl Destination {
     }
 }
 
-fn is_home(agent: &AgentProfile, data: &Data) -> bool {
-    data.home().is_some_and(|home| home.id == agent.id)
+fn is_volume_agent(agent: &AgentProfile, data: &Data) -> bool {
+    data.volume_agent().is_some_and(|volume_agent| volume_agent.id == agent.id)
 }
 
 /// Fails unless a project may have a second volume for each selected name.

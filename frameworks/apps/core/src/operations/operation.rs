@@ -9,7 +9,7 @@ use mezzo_apps_model::backup::{
 use mezzo_apps_model::{PathId, Timestamp};
 use mezzo_apps_volumes::Volumes;
 use mezzo_backups::SnapshotId;
-use mezzo_instances::Standing;
+use mezzo_instances::TaskRelation;
 use mezzo_proto::v1::TaskStatus;
 use mezzo_types::{AgentId, Now, TaskId};
 use serde::{Deserialize, Serialize};
@@ -425,13 +425,13 @@ impl RunningOperation {
         status: &TaskStatus,
         storages: &mut Storages,
         parts: &mut Parts,
-    ) -> Standing {
+    ) -> TaskRelation {
         let mut steps = self.steps.iter_mut().chain(&mut self.leftovers);
         let Some(step) = steps.find(|step| step.is_about(status)) else {
-            return Standing::Obsolete;
+            return TaskRelation::Obsolete;
         };
 
-        let (standing, verdict) = step.update(status);
+        let (relation, verdict) = step.update(status);
         match verdict {
             StepVerdict::Open => {}
             StepVerdict::Repeat => parts.round.wakeups.add_role(&self.set.role),
@@ -441,7 +441,7 @@ impl RunningOperation {
                 self.fail_on(completed, parts);
             }
         }
-        standing
+        relation
     }
 
     pub fn stop_checked(&mut self, check: &StopCheck, answer: &StopAnswer) {

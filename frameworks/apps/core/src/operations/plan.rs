@@ -227,7 +227,9 @@ impl Planner<'_> {
 
     fn move_sets(&self, id: &PathId, request: &StartMove) -> Result<Vec<PlannedOperation>, Error> {
         let StartMove { volume, from, to } = request;
-        let is_on = |data: &Data, name: &str| data.home().is_some_and(|home| is_named(home, name));
+        let is_on = |data: &Data, name: &str| {
+            data.volume_agent().is_some_and(|volume_agent| is_named(volume_agent, name))
+        };
 
         self.check_conflicts(id, volume.as_deref(), from.as_deref())?;
         let mut sets = self.select(id, volume.as_deref());
@@ -259,8 +261,10 @@ impl Planner<'_> {
     /// Refuses a silent agent at once. An operation that is already queued waits for such an agent.
     fn check_source(&self, selector: &Selector, data: &Data) -> Result<(), Error> {
         data.check_source(selector, self.view)?;
-        match data.silent_home(selector, self.view) {
-            Some(home) => Err(OperationError::SilentSource(home.name().to_owned()).into()),
+        match data.silent_agent(selector, self.view) {
+            Some(volume_agent) => {
+                Err(OperationError::SilentSource(volume_agent.name().to_owned()).into())
+            }
             None => Ok(()),
         }
     }

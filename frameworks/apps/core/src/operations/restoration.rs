@@ -146,9 +146,9 @@ impl Restoration {
     fn choose(&self, data: &Data, is_running: bool) -> Result<Choice, OperationError> {
         let named = self.to.clone().map(Choice::Named);
         let Some(first) = data.neighbours.first() else {
-            return Ok(match (named, data.home()) {
+            return Ok(match (named, data.volume_agent()) {
                 (Some(named), _) => named,
-                (None, Some(home)) if is_running => Choice::Only(home.clone()),
+                (None, Some(volume_agent)) if is_running => Choice::Only(volume_agent.clone()),
                 (None, _) => Choice::Any,
             });
         };

@@ -1,7 +1,7 @@
 //! The phases of a backup, a restore or a move.
 //!
 //! A task of an app can write either to the old volumes or to the new volumes, never to both: the
-//! switch needs a set without tasks, and is stored in one batch with the end of the standstill.
+//! switch needs a set without tasks, and is stored in one batch with the end of their stop.
 //!
 //! A move reserves the new volumes with the set's CPUs and memory, fills them while the apps run,
 //! stops the set, and transfers the last changes through a snapshot. The agents need no connection
@@ -33,11 +33,11 @@ use super::destination::{Choice, Destination, NewVolume, check_count};
 use super::restoration::Restoration;
 use super::saved_definitions::SavedDefinitions;
 use super::selection;
-use super::standstill::Standstill;
 use super::step_run::StepResult;
 use super::stop_checks::{StopCheckOutcome, StopChecks};
 use super::storages::Storages;
 use super::task_spec::TaskSpec;
+use super::task_stop::TaskStop;
 use super::wait::OperationWait;
 use super::{Parts, View};
 use crate::last_restore::LastRestore;
@@ -82,7 +82,8 @@ pub(super) struct SetWork {
     source: Option<SourceVolumes>,
     /// `None` again after the switch.
     destination: Option<Destination>,
-    standstill: Standstill,
+    #[serde(rename = "standstill")]
+    task_stop: TaskStop,
     upload: Pass,
     snapshot: Pass,
     /// The start of the last pass.
@@ -110,7 +111,7 @@ impl SetWork {
             volumes: Vec::new(),
             source: None,
             destination: None,
-            standstill: Standstill::default(),
+            task_stop: TaskStop::default(),
             upload: Pass::default(),
             snapshot: Pass::default(),
             snapshot_time: None,
@@ -182,7 +183,7 @@ impl SetWork {
             && Data::of(&self.selector, parts.view()).volumes.is_empty()
         {
             // A refusal also fails the restore when it begins.
-            _ = self.standstill.lock(
+            _ = self.task_stop.lock(
                 &self.selector,
                 OperationKind::Restore,
                 parts.cluster,
@@ -199,7 +200,7 @@ impl SetWork {
         parts: &mut Parts,
     ) -> Result<(), Error> {
         let data = Data::of(&self.selector, parts.view());
-        self.from = data.home().map(|home| home.hostname.clone());
+        self.from = data.volume_agent().map(|volume_agent| volume_agent.hostname.clone());
         // Without its storage, a move would stop the set for a client that does not exist.
         if self.storage.is_some() {
             self.storage = Some(storages.require(&set.role)?.clone());
@@ -241,10 +242,10 @@ impl SetWork {
             return Err(OperationError::Changed.into());
         }
 
-        let home = data.home().ok_or(OperationError::Changed)?;
+        let volume_agent = data.volume_agent().ok_or(OperationError::Changed)?;
         *set = data.describe(&self.selector);
         self.volumes = data.volumes.iter().map(|volume| volume.for_snapshot()).collect();
-        self.source = Some(SourceVolumes { agent: home.clone(), ids: data.ids() });
+        self.source = Some(SourceVolumes { agent: volume_agent.clone(), ids: data.ids() });
 
         if let Purpose::Move(to) = &self.purpose {
             let choice = choice_for_move(to.as_deref(), &data, &self.selector, parts.volumes)?;
@@ -268,7 +269,7 @@ impl SetWork {
     /// Continues the work of a former leader.
     pub fn resume(&mut self, volumes: &mut Volumes) {
         let kind = self.kind();
-        self.standstill.resume(&self.selector, kind, volumes);
+        self.task_stop.resume(&self.selector, kind, volumes);
     }
 
     /// Returns the agent of each task that a phase needs.
@@ -318,7 +319,7 @@ impl SetWork {
         let action = self.action(id, set, phase, &view.cluster.last_restore)?;
         let idle = TaskSpec::idle(&grant, action.mounts(), ids, action.writes_volumes());
         let mut spec = idle.with_step(storage, repository, action);
-        spec.is_standstill = self.standstill.is_in_effect();
+        spec.stops_tasks = self.task_stop.is_in_effect();
 
         if let (OperationPhase::Snapshotting, Purpose::Backup(settings)) = (phase, &self.purpose)
             && (settings.mode == BackupMode::Pause || self.pause_reason.is_some())
@@ -381,7 +382,7 @@ impl SetWork {
         parts: &mut Parts,
     ) -> Result<Option<OperationWait>, Error> {
         if phase == OperationPhase::Starting {
-            return Ok(self.standstill.wait_for_start(parts.view()));
+            return Ok(self.task_stop.wait_for_start(parts.view()));
         }
 
         let data = Data::of(&self.selector, parts.view());
@@ -412,7 +413,7 @@ impl SetWork {
         let has_destination = phase == OperationPhase::Reserving
             || self.destination.as_ref().is_none_or(|new| new.ids(view.volumes).is_some());
         let has_intruder = phase != OperationPhase::Stopping
-            && self.standstill.is_in_effect()
+            && self.task_stop.is_in_effect()
             && !selection::tasks(&self.selector, view).is_empty();
 
         if has_source && has_destination && !has_intruder {
@@ -436,13 +437,13 @@ impl SetWork {
     }
 
     pub fn stop_checked(&mut self, check: &StopCheck, answer: &StopAnswer) {
-        if self.next_home().is_some_and(|agent| agent.id == check.agent) {
+        if self.next_volume_agent().is_some_and(|agent| agent.id == check.agent) {
             self.checks.answer(&check.app.id, answer);
         }
     }
 
     /// Returns the agent on which the apps start again.
-    fn next_home(&self) -> Option<&AgentProfile> {
+    fn next_volume_agent(&self) -> Option<&AgentProfile> {
         let [source, target] = self.agents();
         target.or(source)
     }
@@ -459,7 +460,7 @@ impl SetWork {
             return Ok(Some(OperationWait::Silent(silent.agent.name().to_owned())));
         }
 
-        if !self.standstill.has_begun() {
+        if !self.task_stop.has_begun() {
             let obstacle = self
                 .agents()
                 .iter()
@@ -496,11 +497,17 @@ impl SetWork {
 
             let services = tasks.iter().filter(|user| user.app.mezzo.job.is_none());
             let apps = Vec::from_iter(services.map(|user| Arc::clone(&user.app)));
-            let home = self.next_home().ok_or(OperationError::Changed)?;
-            match checks.review(&apps, home, self.kind(), self.is_scheduled(), parts.round)? {
+            let volume_agent = self.next_volume_agent().ok_or(OperationError::Changed)?;
+            match checks.review(
+                &apps,
+                volume_agent,
+                self.kind(),
+                self.is_scheduled(),
+                parts.round,
+            )? {
                 StopCheckOutcome::Allowed => {}
                 StopCheckOutcome::Unanswered => {
-                    let wait = OperationWait::Consent(home.name().to_owned());
+                    let wait = OperationWait::Consent(volume_agent.name().to_owned());
                     self.has_client = has_client;
                     self.checks = checks;
                     return Ok(Some(wait));
@@ -513,11 +520,11 @@ impl SetWork {
             }
 
             let kind = self.kind();
-            self.standstill.lock(&self.selector, kind, parts.cluster, parts.volumes)?;
-            self.standstill.begin(awaited, parts.round.time());
+            self.task_stop.lock(&self.selector, kind, parts.cluster, parts.volumes)?;
+            self.task_stop.begin(awaited, parts.round.time());
         }
 
-        Ok(Standstill::stop_tasks(&self.selector, self.kind(), parts))
+        Ok(TaskStop::stop_tasks(&self.selector, self.kind(), parts))
     }
 
     /// Returns the demands for the new volumes; `None` if the phase needs no offers for them.
@@ -531,7 +538,7 @@ impl SetWork {
 
     fn is_reserving(&self, phase: OperationPhase) -> bool {
         phase == OperationPhase::Reserving
-            || (phase == OperationPhase::Stopping && !self.standstill.has_begun())
+            || (phase == OperationPhase::Stopping && !self.task_stop.has_begun())
     }
 
     pub fn use_offers(&mut self, phase: OperationPhase, offers: &mut [Offer], parts: &mut Parts) {
@@ -565,7 +572,7 @@ impl SetWork {
                 self.snapshot = report.pass.unwrap_or_default();
                 if self.kind() == OperationKind::Backup || is_on(Bug::RestartsBeforeSwitch) {
                     self.downtime =
-                        self.standstill.end(&self.selector, parts.round, parts.volumes).or(pause);
+                        self.task_stop.end(&self.selector, parts.round, parts.volumes).or(pause);
                 }
             }
             OperationPhase::Committing => {
@@ -654,7 +661,7 @@ impl SetWork {
         if let Some(destination) = self.destination.take() {
             destination.replace_instance(old, parts);
         }
-        self.downtime = self.standstill.end(&self.selector, parts.round, parts.volumes);
+        self.downtime = self.task_stop.end(&self.selector, parts.round, parts.volumes);
 
         // The former data or machine may have caused the failures.
         for app in Data::of(&self.selector, parts.view()).app_ids() {
@@ -678,7 +685,7 @@ impl SetWork {
         {
             let failure = FailedBackup { time: parts.round.time(), reason: error.to_string() };
             let is_unnoticed = phase == OperationPhase::Uploading
-                || (phase == OperationPhase::Stopping && !self.standstill.has_begun());
+                || (phase == OperationPhase::Stopping && !self.task_stop.has_begun());
             for id in Data::of(&self.selector, parts.view()).ids() {
                 parts.volumes.edit_history(&id, |history| {
                     history.last_failure = Some(failure.clone());
@@ -686,7 +693,7 @@ impl SetWork {
                 });
             }
         }
-        self.standstill.has_begun()
+        self.task_stop.has_begun()
     }
 
     /// Returns the agent with this id if the remaining phases need that agent. Once the snapshot
@@ -703,13 +710,13 @@ impl SetWork {
 
     /// Returns whether an instance that this work has stopped is not ready again.
     pub fn leaves_apps_down(&self, view: View) -> bool {
-        self.standstill.wait_for_start(view).is_some()
+        self.task_stop.wait_for_start(view).is_some()
     }
 
     /// Lets the apps start again.
     pub fn unlock(&mut self, parts: &mut Parts) {
         self.downtime =
-            self.standstill.end(&self.selector, parts.round, parts.volumes).or(self.downtime);
+            self.task_stop.end(&self.selector, parts.round, parts.volumes).or(self.downtime);
     }
 
     /// Adds the figures of this work to the description of its operation.
@@ -747,12 +754,13 @@ pub(super) fn choice_for_move(
     selector: &Selector,
     volumes: &Volumes,
 ) -> Result<Choice, OperationError> {
-    let home = data.home().ok_or(OperationError::Changed)?;
+    let volume_agent = data.volume_agent().ok_or(OperationError::Changed)?;
     check_count(selector, volumes)?;
 
-    let choice = to.map_or_else(|| Choice::Except(home.clone()), |to| Choice::Named(to.to_owned()));
-    if choice.allows(home) {
-        return Err(OperationError::AlreadyThere(home.name().to_owned()));
+    let choice =
+        to.map_or_else(|| Choice::Except(volume_agent.clone()), |to| Choice::Named(to.to_owned()));
+    if choice.allows(volume_agent) {
+        return Err(OperationError::AlreadyThere(volume_agent.name().to_owned()));
     }
     Ok(choice)
 }

@@ -6,7 +6,7 @@ use mezzo_apps_model::backup::StepTask;
 use mezzo_apps_model::{PathId, Seconds};
 use mezzo_backups::{ErrorKind, Outcome, Report, printable};
 use mezzo_instances::deliberate_bug::{Bug, is_on};
-use mezzo_instances::{Standing, Stop, has_ended};
+use mezzo_instances::{Stop, TaskRelation, has_ended};
 use mezzo_proto::v1::task_status::{Reason, pause};
 use mezzo_proto::v1::{TaskState, TaskStatus, scheduler};
 use mezzo_toolkit::{AgentProfile, Mismatch, Rejections, Statement};
@@ -155,15 +155,15 @@ impl StepRun {
     }
 
     /// Applies a status of the step's [task](Self::is_about).
-    pub fn update(&mut self, status: &TaskStatus) -> (Standing, StepVerdict) {
-        let Some(task) = &mut self.task else { return (Standing::Obsolete, StepVerdict::Open) };
+    pub fn update(&mut self, status: &TaskStatus) -> (TaskRelation, StepVerdict) {
+        let Some(task) = &mut self.task else { return (TaskRelation::Obsolete, StepVerdict::Open) };
         let state = status.state();
 
         if task.state == StepState::Killed {
             if has_ended(state) {
                 self.task = None;
             }
-            return (Standing::Obsolete, StepVerdict::Open);
+            return (TaskRelation::Obsolete, StepVerdict::Open);
         }
 
         let verdict = match state {
@@ -185,7 +185,7 @@ impl StepRun {
                 verdict
             }
         };
-        (Standing::Recorded, verdict)
+        (TaskRelation::Recorded, verdict)
     }
 
     pub fn wait(&self, role: &str, engine: &InstanceEngine) -> OperationWait {

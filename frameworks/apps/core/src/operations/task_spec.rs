@@ -25,7 +25,7 @@ const MEMORY_LIMIT_MB: f64 = 4096.0;
 /// Limit on a step during which the apps run. It ends a step that a storage stalls.
 const TIME_LIMIT: Duration = Duration::from_secs(24 * 3600);
 /// Limit on a step during which the apps are stopped.
-const STANDSTILL_LIMIT: Duration = Duration::from_secs(3600);
+const TASK_STOP_LIMIT: Duration = Duration::from_secs(3600);
 
 /// The image that each agent assembles from the programs of its machine, for the clients' copies.
 const IDLE_IMAGE: &str = "builtin://tar";
@@ -50,7 +50,7 @@ pub(super) struct TaskSpec {
     /// The JSON that a commit stores; empty for other steps.
     pub definitions: String,
     /// True if the apps are stopped until the task ends.
-    pub is_standstill: bool,
+    pub stops_tasks: bool,
 }
 
 impl TaskSpec {
@@ -62,7 +62,7 @@ impl TaskSpec {
             mode: Mode::Ro,
             pause: None,
             definitions: String::new(),
-            is_standstill: false,
+            stops_tasks: false,
         }
     }
 
@@ -121,7 +121,7 @@ impl TaskSpec {
     ) -> v1::TaskInfo {
         let limits = [("cpus", f64::INFINITY), ("mem", MEMORY_LIMIT_MB)]
             .map(|(name, value)| (name.to_owned(), v1::value::Scalar { value }));
-        let time_limit = if self.is_standstill { STANDSTILL_LIMIT } else { TIME_LIMIT };
+        let time_limit = if self.stops_tasks { TASK_STOP_LIMIT } else { TIME_LIMIT };
 
         let mut task = v1::TaskInfo {
             name,

@@ -30,8 +30,8 @@ pub(super) use self::request::plan_transfer;
 use super::data::Data;
 use super::destination::{Choice, Destination, NewVolume};
 use super::selection;
-use super::standstill::Standstill;
 use super::task_spec::{TaskMount, TaskSpec};
+use super::task_stop::TaskStop;
 use super::wait::OperationWait;
 use super::{Parts, View};
 use crate::cluster::Cluster;
@@ -51,7 +51,8 @@ pub(super) struct TransferWork {
     current: Option<(VolumeId, AgentProfile)>,
     /// The new volume of an import, until the switch.
     destination: Option<Destination>,
-    standstill: Standstill,
+    #[serde(rename = "standstill")]
+    task_stop: TaskStop,
     stopped: BTreeSet<PathId>,
     downtime: Option<Seconds>,
 }
@@ -75,15 +76,15 @@ impl TransferWork {
     /// Locks the volume, in the round of the request.
     pub fn begin(&mut self, role: &str, parts: &mut Parts) -> Result<(), Error> {
         let selector = self.selector();
-        self.standstill.lock(&selector, self.direction.into(), parts.cluster, parts.volumes)?;
+        self.task_stop.lock(&selector, self.direction.into(), parts.cluster, parts.volumes)?;
         if self.direction == Direction::Export {
             return Ok(());
         }
 
-        let home = Data::of(&selector, parts.view()).home().cloned();
+        let volume_agent = Data::of(&selector, parts.view()).volume_agent().cloned();
         let size_mb = self.fixed_mb.unwrap_or(INITIAL_SIZE_MB);
         let new = NewVolume { key: self.key.clone(), size_mb, fixed_mb: self.fixed_mb };
-        let choice = home.map_or(Choice::Any, Choice::Only);
+        let choice = volume_agent.map_or(Choice::Any, Choice::Only);
         self.destination = Some(Destination::new(
             &selector,
             role,
@@ -98,7 +99,7 @@ impl TransferWork {
     /// Continues the work of a former leader.
     pub fn resume(&mut self, volumes: &mut Volumes) {
         let selector = self.selector();
-        self.standstill.resume(&selector, self.direction.into(), volumes);
+        self.task_stop.resume(&selector, self.direction.into(), volumes);
     }
 
     /// Returns the agent of the volume that the client reads or fills.
@@ -149,11 +150,11 @@ impl TransferWork {
         }
 
         let obstacles = selection::obstacles(&selector, self.kind(), parts.view());
-        if !obstacles.is_empty() && !self.standstill.has_begun() {
+        if !obstacles.is_empty() && !self.task_stop.has_begun() {
             self.stopped = obstacles.iter().map(|user| user.id.app.clone()).collect();
-            self.standstill.begin(Vec::new(), parts.round.time());
+            self.task_stop.begin(Vec::new(), parts.round.time());
         }
-        Ok(Standstill::stop_tasks(&selector, self.kind(), parts))
+        Ok(TaskStop::stop_tasks(&selector, self.kind(), parts))
     }
 
     /// Returns the demand for the new volume; `None` if the phase needs no offers for it.
@@ -206,8 +207,7 @@ impl TransferWork {
     /// Lets the users of the volume start again.
     pub fn unlock(&mut self, parts: &mut Parts) {
         let selector = self.selector();
-        self.downtime =
-            self.standstill.end(&selector, parts.round, parts.volumes).or(self.downtime);
+        self.downtime = self.task_stop.end(&selector, parts.round, parts.volumes).or(self.downtime);
     }
 
     pub fn take_destination(&mut self) -> Option<Destination> {

@@ -85,7 +85,8 @@ impl CarryOver {
 
         let mut service = CarriedService::default();
         for name in BTreeSet::from_iter(reservations.iter().flat_map(disk_names)) {
-            // A shared volume of the same name gets rivals, between which a user chooses.
+            // A shared volume of the same name gets further candidates, between which a user
+            // chooses.
             let is_shared = named
                 .iter()
                 .any(|volume| volume.key().name == *name && volume.key().index.is_none());

@@ -159,7 +159,7 @@ impl<'a> Draft<'a> {
     }
 
     /// Returns an app that the draft makes compete with `app`, and the resource that both need.
-    pub(super) fn new_rival_of(&self, app: &App) -> Option<(&PathId, String)> {
+    pub(super) fn new_conflict_of(&self, app: &App) -> Option<(&PathId, String)> {
         let mut others = self.apps.values().flatten().filter(|other| other.id != app.id);
         others.find_map(|other| {
             let resource = app.conflict_with(other)?;

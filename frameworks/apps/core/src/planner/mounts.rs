@@ -189,7 +189,7 @@ impl ProjectMounts<'_> {
     fn check_sets(&self) -> Result<(), MountError> {
         let members = (self.apps.iter())
             .flat_map(|app| distinct_indexes(app).map(move |index| (app.clone(), index)));
-        let mut homes: BTreeMap<PathId, Vec<(u32, &AgentProfile)>> = BTreeMap::new();
+        let mut volume_agents: BTreeMap<PathId, Vec<(u32, &AgentProfile)>> = BTreeMap::new();
         for set in VolumeSet::all(members) {
             if !set.apps().any(|app| self.changes(app)) {
                 continue;
@@ -205,10 +205,10 @@ impl ProjectMounts<'_> {
             }
 
             for (app, index) in &set.members {
-                let had_home =
+                let had_volumes =
                     app.volume_keys(*index).iter().any(|key| self.volumes.contains_key(key));
-                if self.changes(app) || !had_home {
-                    homes.entry(app.id.clone()).or_default().push((*index, first.agent()));
+                if self.changes(app) || !had_volumes {
+                    volume_agents.entry(app.id.clone()).or_default().push((*index, first.agent()));
                 }
             }
         }
@@ -217,8 +217,8 @@ impl ProjectMounts<'_> {
             if self.changes(app) {
                 check_crowding(app)?;
             }
-            if let Some(homes) = homes.get(&app.id) {
-                check_homes(app, homes)?;
+            if let Some(volume_agents) = volume_agents.get(&app.id) {
+                check_volume_agents(app, volume_agents)?;
             }
         }
         Ok(())
@@ -254,13 +254,16 @@ fn check_crowding(app: &App) -> Result<(), MountError> {
     Ok(())
 }
 
-fn check_homes(app: &App, homes: &[(u32, &AgentProfile)]) -> Result<(), MountError> {
+fn check_volume_agents(
+    app: &App,
+    volume_agents: &[(u32, &AgentProfile)],
+) -> Result<(), MountError> {
     let mut constraints = [app.plain_constraints(), app.pattern_constraints()].concat();
     // This operator only spreads new volumes.
     constraints.retain(|constraint| !matches!(constraint.operator(), Operator::GroupBy(_)));
 
     let mut placement = Placement::new(constraints);
-    for &(index, agent) in homes {
+    for &(index, agent) in volume_agents {
         let mut mismatches = placement.check(agent, app.index_count()).into_iter();
         if let Some(mismatch) = mismatches.find(|mismatch| !agent.may_lack_facts_for(mismatch)) {
             let [host, cause] = [agent.name().to_owned(), mismatch.cause().to_string()];

@@ -158,9 +158,9 @@ impl<'a> ProjectReturn<'a> {
         }
 
         for (id, stay) in release.stayed.iter().filter(|(_, stay)| stay.needs_attention) {
-            if let Some((rival, resource)) = draft.new_rival_of(&self.members[id].last) {
+            if let Some((competitor, resource)) = draft.new_conflict_of(&self.members[id].last) {
                 return Err(Error::ReturnConflict {
-                    app: rival.clone(),
+                    app: competitor.clone(),
                     resource,
                     stay: stay.clone(),
                 });
@@ -171,7 +171,7 @@ impl<'a> ProjectReturn<'a> {
         for (&id, member) in self.members.iter().filter(|(_, app)| matches!(app.fate, Fate::Leaves))
         {
             let is_service = member.last.mezzo.job.is_none();
-            if is_service && member.has_worked() && draft.new_rival_of(&member.last).is_none() {
+            if is_service && member.has_worked() && draft.new_conflict_of(&member.last).is_none() {
                 release.named.remove(id);
                 release.pruned.insert(id.clone());
             } else {

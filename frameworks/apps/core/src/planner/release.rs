@@ -71,9 +71,9 @@ impl ReleasePlan {
                 draft.remove_app(id)?;
                 continue;
             }
-            if let Some((rival, resource)) = draft.new_rival_of(&pruned) {
+            if let Some((competitor, resource)) = draft.new_conflict_of(&pruned) {
                 let rule = format!(
-                    "'{rival}' needs {resource} of '{id}', which runs until the release has succeeded; first prune '{id}' with a file that lacks '{rival}'"
+                    "'{competitor}' needs {resource} of '{id}', which runs until the release has succeeded; first prune '{id}' with a file that lacks '{competitor}'"
                 );
                 return Err(Invalid::at("/remove", rule).into());
             }

@@ -143,12 +143,12 @@ impl Scheduler {
 
     pub(super) fn check_quotas(&mut self, quotas: Quotas) {
         // A drain must not stop an instance for room that a gang would give up.
-        let relieved = self.gang_reservation.relieve(self.round.now, &quotas);
+        let without_gangs = self.gang_reservation.without_gangs(self.round.now, &quotas);
         for (need, offers) in self.queue.iter().filter(|(need, _)| !need.is_delayed) {
             let id = &need.app.id;
             if self
                 .run_queue
-                .set_may_evict(id, gang_has_victims(&need.app, &relieved, &self.round.config))
+                .set_may_evict(id, gang_has_victims(&need.app, &without_gangs, &self.round.config))
             {
                 GangReservation::await_overdue(id, &self.run_queue, &mut self.round);
             }
@@ -157,7 +157,7 @@ impl Scheduler {
             if workload.check_quotas(
                 need,
                 &offers.rejections,
-                &relieved,
+                &without_gangs,
                 &mut self.round,
                 &mut self.cluster,
                 &mut self.volumes,

@@ -86,7 +86,7 @@ impl Scheduler {
             let misfit = strays.iter().find_map(|(id, stray)| {
                 workload.misfit(id, stray, &self.cluster.engine, &self.volumes)
             });
-            if let Some(misfit) = misfit.or_else(|| workload.rival_volumes()) {
+            if let Some(misfit) = misfit.or_else(|| workload.conflicting_volumes()) {
                 return Err(Error::NotAdoptable(id.clone(), misfit));
             }
             steps.extend(workload.adoption_steps());

@@ -23,7 +23,7 @@ use crate::plan::{CarryOver, MissingImage, ReleasePlan, Removal};
 use crate::planner::{Draft, Harms, ImageChoice, ProjectMounts};
 use crate::projects::ReleaseRecord;
 use crate::round::Round;
-use crate::workload::{Basis, Workload};
+use crate::workload::{CompletionInputs, Workload};
 use crate::{
     Change, Command, DeploymentId, Error, Event, Goal, ImageError, Immovable, Instance, InstanceId,
     OperationPlan, OperationRequest, Plan, Request, RunningDeployment, Source, Transition,
@@ -148,7 +148,7 @@ impl Scheduler {
         }
 
         if request.source == Source::File {
-            Basis::repeat_outdated(&mut draft, &self.workloads, &self.volumes);
+            CompletionInputs::repeat_outdated(&mut draft, &self.workloads, &self.volumes);
         }
         let stays = Vec::from_iter(release.stayed.values().cloned());
         let mut plan = self.finish(draft, release)?;

@@ -1,7 +1,7 @@
 //! Passes the status of a task to its owner, and to the engine.
 
 use mezzo_apps_model::PathId;
-use mezzo_instances::Standing;
+use mezzo_instances::TaskRelation;
 use mezzo_proto::v1::{self, TaskState};
 use mezzo_types::{TaskId, is_terminal};
 
@@ -18,7 +18,7 @@ impl Scheduler {
         }
 
         let id = InstanceId::parse(&status.task_id.value);
-        let (app, standing) = match &id {
+        let (app, relation) = match &id {
             Some(id) => (id.app.clone(), self.update_instance(id, &status)),
             None => {
                 let (operations, mut parts) = self.operations_mut();
@@ -28,7 +28,7 @@ impl Scheduler {
 
         let Scheduler { round, cluster, .. } = self;
         let was_stray = cluster.engine.holds.has_stray(&app, &status.task_id.value);
-        cluster.engine.update(round.now, &app, &status, standing);
+        cluster.engine.update(round.now, &app, &status, relation);
         if was_stray {
             round.changed_endpoints.insert(app);
         } else if let Some(id) = &id
@@ -68,7 +68,7 @@ impl Scheduler {
     }
 
     /// Passes a status to the workload of its instance.
-    fn update_instance(&mut self, id: &InstanceId, status: &v1::TaskStatus) -> Standing {
+    fn update_instance(&mut self, id: &InstanceId, status: &v1::TaskStatus) -> TaskRelation {
         self.pin_reported_image(id, status);
 
         let Scheduler { round, cluster, volumes, .. } = self;
@@ -89,7 +89,7 @@ impl Scheduler {
             .workloads
             .change(&id.app, |workload| workload.update(id, status, round, cluster, volumes));
         if is_recorded == Some(true) {
-            return Standing::Recorded;
+            return TaskRelation::Recorded;
         }
         if is_terminal(state)
             && let Some(agent) = &status.agent_id
@@ -102,6 +102,10 @@ impl Scheduler {
         let task = TaskId::from(&status.task_id);
         let is_leaving = matches!(state, TaskState::TaskKilling | TaskState::TaskUnreachable);
         let may_hold = !is_leaving || cluster.engine.holds.has_stray(&id.app, task.as_str());
-        if may_hold && self.is_stray(id, &task) { Standing::Stray } else { Standing::Obsolete }
+        if may_hold && self.is_stray(id, &task) {
+            TaskRelation::Stray
+        } else {
+            TaskRelation::Obsolete
+        }
     }
 }

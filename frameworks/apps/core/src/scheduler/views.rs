@@ -359,13 +359,13 @@ impl Scheduler {
     /// Returns the image that these sources have given, and the agent with the cache for a build.
     pub fn find_image(&self, now: Now, query: &SourceQuery) -> ImageLookup {
         let deployed = query.app.as_ref().and_then(|id| self.catalog.app(id)).map(Arc::as_ref);
-        let mut homes = Vec::new();
+        let mut volume_agents = Vec::new();
         if let Some(app) = deployed.filter(|app| app.has_mounts()) {
             let found =
                 (0..app.instances).filter_map(|index| self.volumes.agent_for(app, index).ok()?);
-            homes.extend(found.map(|home| &home.id));
+            volume_agents.extend(found.map(|volume_agent| &volume_agent.id));
         }
-        self.images.view().find(now.into(), query, deployed, &homes)
+        self.images.view().find(now.into(), query, deployed, &volume_agents)
     }
 
     /// Returns a built image. Its best holders come first.

@@ -75,7 +75,7 @@ pub(crate) struct Creation<'a> {
     /// The first app that lacks a volume.
     pub app: &'a Arc<App>,
     /// The agent of the set's other volumes.
-    pub home: Option<AgentProfile>,
+    pub volume_agent: Option<AgentProfile>,
     volumes: BTreeMap<VolumeKey, MissingVolume>,
 }
 
@@ -119,8 +119,9 @@ impl<'a> Creation<'a> {
         }
 
         let app = first?;
-        let home = if is_on(Bug::SplitsSets) { None } else { set.home(volumes).cloned() };
-        Some(Creation { set, app, home, volumes: missing })
+        let volume_agent =
+            if is_on(Bug::SplitsSets) { None } else { set.volume_agent(volumes).cloned() };
+        Some(Creation { set, app, volume_agent, volumes: missing })
     }
 
     pub fn ban(&self, round: &Round, last_restore: &LastRestore, volumes: &Volumes) -> Option<Ban> {
@@ -154,7 +155,7 @@ impl<'a> Creation<'a> {
     /// Returns the volumes and, for a new set, the room of all its instances.
     pub fn demand(&self) -> Demand {
         let mut room = Size::default();
-        if self.home.is_none() {
+        if self.volume_agent.is_none() {
             room = self.set.instances().map(|(app, _)| Size::of(&app.demand())).sum();
         }
         let disks = self.volumes.iter().map(|(key, new)| disk_demand(&key.name, new.size_mb()));
@@ -165,8 +166,8 @@ impl<'a> Creation<'a> {
     /// agent has the views, drivers and host paths that the set needs.
     pub fn statement(&self, placements: &Placements) -> Option<scheduler::Demand> {
         let mut statement = Statement::new(&self.demand())?;
-        if let Some(home) = &self.home {
-            statement.require_agent(&home.id);
+        if let Some(volume_agent) = &self.volume_agent {
+            statement.require_agent(&volume_agent.id);
         } else {
             for app in self.set.apps() {
                 statement.constrain(placements.get(&app.id)?, app.instances);
@@ -188,7 +189,11 @@ impl<'a> Creation<'a> {
     ) -> Vec<&'o mut Offer> {
         let project = self.app.volume_project();
         let mut candidates = Vec::from_iter(offers.iter_mut().filter(|offer| {
-            !offer.is_full() && self.home.as_ref().is_none_or(|home| home.id == offer.agent().id)
+            !offer.is_full()
+                && self
+                    .volume_agent
+                    .as_ref()
+                    .is_none_or(|volume_agent| volume_agent.id == offer.agent().id)
         }));
         candidates.sort_by_cached_key(|offer| {
             let agent = offer.agent();
@@ -215,7 +220,7 @@ impl<'a> Creation<'a> {
         let mut demand = self.demand();
         let mut mismatches = Vec::new();
 
-        if self.home.is_none() {
+        if self.volume_agent.is_none() {
             mismatches.extend(offer.check_maintenance(round));
             for app in self.set.apps() {
                 for mismatch in check_member(app, offer, placements, cluster, images) {
@@ -270,7 +275,7 @@ impl<'a> Creation<'a> {
                 _ = request_volume(volume, offer, round, cluster, volumes);
             }
         }
-        if self.home.is_some() {
+        if self.volume_agent.is_some() {
             return;
         }
 

@@ -142,7 +142,7 @@ impl ProjectSets {
                 continue;
             };
             let app = creation.app;
-            let is_hopeless = creation.home.is_none() && unplaceable.contains(&app.id);
+            let is_hopeless = creation.volume_agent.is_none() && unplaceable.contains(&app.id);
             if app.role != role
                 || is_hopeless
                 || creation.ban(round, &cluster.last_restore, volumes).is_some()
@@ -164,7 +164,7 @@ impl ProjectSets {
                 creation.candidates(offers, &placements, cluster, volumes).into_iter().find(fits)
             {
                 creation.carry_out(offer, &mut placements, round, cluster, volumes);
-            } else if creation.home.is_none() {
+            } else if creation.volume_agent.is_none() {
                 unplaceable.insert(&app.id);
             }
         }
@@ -204,12 +204,12 @@ impl ProjectSets {
 
         // The sets of an earlier release must not keep its successor from their agents.
         for set in self.sets.iter().filter(|set| set.volumes.is_disjoint(keys)) {
-            let Some(home) = set.home(volumes) else { continue };
+            let Some(volume_agent) = set.volume_agent(volumes) else { continue };
             for (app, _) in &set.members {
                 if self.is_newest(app)
                     && let Some(placement) = placements.get_mut(&app.id)
                 {
-                    placement.add(home);
+                    placement.add(volume_agent);
                 }
             }
         }
@@ -270,7 +270,8 @@ impl ProjectSets {
         for set in &self.sets {
             // A set that moves has room on both agents, so that it can start on either.
             let prepared = set.volumes.iter().find_map(|key| volumes.incoming(key));
-            let agents = set.home(volumes).into_iter().chain(prepared.map(|new| new.agent()));
+            let agents =
+                set.volume_agent(volumes).into_iter().chain(prepared.map(|new| new.agent()));
 
             for agent in agents {
                 for (app, index) in &set.members {
@@ -360,7 +361,7 @@ impl ProjectSets {
                     let placements = placements.get_or_insert_with(|| self.placements(volumes));
                     let wish = wishes.entry(app.role.clone()).or_default();
                     wish.demands.extend(creation.statement(placements));
-                    wish.has_new_set |= creation.home.is_none();
+                    wish.has_new_set |= creation.volume_agent.is_none();
                 }
             }
         }

@@ -90,11 +90,14 @@ impl<'a> MountReport<'a> {
         }
 
         let summary = self.project.rejections(creation).and_then(Rejections::summary);
-        match (&creation.home, summary) {
-            (Some(home), Some(summary)) => {
-                format!("it must be on {}, beside the other volumes: {summary}", home.name())
+        match (&creation.volume_agent, summary) {
+            (Some(volume_agent), Some(summary)) => {
+                format!(
+                    "it must be on {}, beside the other volumes: {summary}",
+                    volume_agent.name()
+                )
             }
-            (Some(home), None) => self.absence_phrase(home, index),
+            (Some(volume_agent), None) => self.absence_phrase(volume_agent, index),
             (None, Some(summary)) => {
                 format!("no agent suits all apps that share volumes with this app: {summary}")
             }
@@ -107,12 +110,12 @@ impl<'a> MountReport<'a> {
         let mut unreachable =
             self.workload.instances().filter(|instance| instance.is_unreachable());
         unreachable.find_map(|Instance { app, index, agent, .. }| {
-            let home = self.volumes.agent_for(app, *index).ok()??;
-            (home.id != agent.id).then(|| {
+            let volume_agent = self.volumes.agent_for(app, *index).ok()??;
+            (volume_agent.id != agent.id).then(|| {
                 format!(
                     "the volumes of instance {index} are back on {}, but its task on the former \
                      agent may still run; {}",
-                    home.name(),
+                    volume_agent.name(),
                     mark_gone_advice(agent.id.as_str())
                 )
             })
@@ -123,16 +126,16 @@ impl<'a> MountReport<'a> {
     fn launch_phrase(&self, rejections: Option<&Rejections>) -> Option<String> {
         let app = self.workload.need().filter(|need| need.count > 0 && !need.is_delayed)?.app;
         let (_, index) = self.workload.due_slots(&app).next()?;
-        let home = self.volumes.agent_for(&app, index).ok()??;
+        let volume_agent = self.volumes.agent_for(&app, index).ok()??;
 
         let mut rejections = rejections.into_iter().flat_map(Rejections::iter);
-        let Some((_, rejection)) = rejections.find(|(agent, _)| **agent == home.id) else {
-            return Some(self.absence_phrase(home, index));
+        let Some((_, rejection)) = rejections.find(|(agent, _)| **agent == volume_agent.id) else {
+            return Some(self.absence_phrase(volume_agent, index));
         };
-        let lacking = Size::of(&app.demand()) - self.cluster.rooms.idle(&app, &home.id);
+        let lacking = Size::of(&app.demand()) - self.cluster.rooms.idle(&app, &volume_agent.id);
         Some(format!(
             "instance {index} cannot start on {}, which has its volumes: {}",
-            home.name(),
+            volume_agent.name(),
             self.shortage_phrase(&app, lacking, &rejection.mismatches)
         ))
     }
@@ -141,11 +144,11 @@ impl<'a> MountReport<'a> {
     fn update_phrase(&self) -> Option<String> {
         let app = self.workload.app();
         let index = self.workload.index_without_room()?;
-        let home = self.volumes.agent_for(app, index).ok()??;
-        let room = self.cluster.rooms.get(&RoomId::of(app), &home.id)?;
+        let volume_agent = self.volumes.agent_for(app, index).ok()??;
+        let room = self.cluster.rooms.get(&RoomId::of(app), &volume_agent.id)?;
         Some(format!(
             "instance {index} keeps running until {} has room for its replacement: {}",
-            home.name(),
+            volume_agent.name(),
             self.shortage_phrase(app, room.lacking(&app.id), room.shortage())
         ))
     }
@@ -172,15 +175,16 @@ impl<'a> MountReport<'a> {
         Some(format!("{shortage}; raise the limit with `mezzo quota set`"))
     }
 
-    fn absence_phrase(&self, home: &AgentProfile, index: u32) -> String {
-        let host = home.name();
+    fn absence_phrase(&self, volume_agent: &AgentProfile, index: u32) -> String {
+        let host = volume_agent.name();
         let wait = format!("instance {index} waits for an offer of {host}, which has its volumes");
-        let condition = self.cluster.engine.conditions().get(&home.id);
+        let condition = self.cluster.engine.conditions().get(&volume_agent.id);
         if condition.deactivated {
             return format!("{wait}, and is drained; `mezzo reactivate {host}` ends that");
         }
 
-        let is_up = self.cluster.growth.has_agent(&home.id) && condition.suspicion.is_none();
+        let is_up =
+            self.cluster.growth.has_agent(&volume_agent.id) && condition.suspicion.is_none();
         match self.replaceable_instance(index) {
             Some((app, index)) if !is_up => format!(
                 "{wait}; if that machine is lost, `mezzo app restore {app}` gets its last backup, \

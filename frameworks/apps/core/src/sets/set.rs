@@ -47,14 +47,14 @@ impl VolumeSet {
     }
 
     /// Returns the set's agent; `None` if the set has no volume yet.
-    pub fn home<'a>(&self, volumes: &'a VolumeTable) -> Option<&'a AgentProfile> {
+    pub fn volume_agent<'a>(&self, volumes: &'a VolumeTable) -> Option<&'a AgentProfile> {
         self.agents(volumes).next()
     }
 
     /// Returns whether the existing volumes are on several agents.
     pub fn is_split(&self, volumes: &VolumeTable) -> bool {
         let mut agents = self.agents(volumes);
-        agents.next().is_some_and(|home| agents.any(|other| other.id != home.id))
+        agents.next().is_some_and(|volume_agent| agents.any(|other| other.id != volume_agent.id))
     }
 
     fn agents<'a>(&self, volumes: &'a VolumeTable) -> impl Iterator<Item = &'a AgentProfile> {

@@ -92,7 +92,11 @@ impl TrialFindings {
 
         let mut obstacles = match cause {
             ObstacleCause::Agents(closest) if closest.misfits.is_empty() => {
-                let text = if step.home.is_some() { "that agent is unreachable" } else { NO_AGENT };
+                let text = if step.volume_agent.is_some() {
+                    "that agent is unreachable"
+                } else {
+                    NO_AGENT
+                };
                 vec![wait("", Reason::Text(text.to_owned()), Some("check `mezzo agents`"))]
             }
             ObstacleCause::Agents(closest) => self.of_agents(step, &closest, is_lasting),
@@ -125,10 +129,10 @@ impl TrialFindings {
     }
 
     fn of_agents(&self, step: &Step, closest: &Closest, is_lasting: bool) -> Vec<Obstacle> {
-        let may_return = step.home.is_none() && self.absent_count > 0;
+        let may_return = step.volume_agent.is_none() && self.absent_count > 0;
         let may_preempt = self.may_preempt
             && step.creation.is_none()
-            && (step.home.is_some() || may_preempt_anywhere(step.app));
+            && (step.volume_agent.is_some() || may_preempt_anywhere(step.app));
 
         let mut obstacles = Vec::new();
         for misfit in &closest.misfits {
@@ -205,8 +209,10 @@ impl Reason {
 }
 
 fn describe_never(step: &Step) -> String {
-    match step.home {
-        Some(home) => format!("cannot start on {}, which has its volumes", home.name()),
+    match step.volume_agent {
+        Some(volume_agent) => {
+            format!("cannot start on {}, which has its volumes", volume_agent.name())
+        }
         None => "cannot start on any agent".to_owned(),
     }
 }
@@ -216,8 +222,8 @@ fn describe_wait(step: &Step) -> String {
     if step.kind == StepKind::StartFirst {
         verdict += " to start beside its old instance";
     }
-    if let Some(home) = step.home {
-        verdict += &format!(" on {}, which has its volumes", home.name());
+    if let Some(volume_agent) = step.volume_agent {
+        verdict += &format!(" on {}, which has its volumes", volume_agent.name());
     }
     verdict
 }

@@ -45,7 +45,7 @@ pub(super) struct Step<'a> {
     /// The instances that need the same agent.
     pub instances: Vec<(&'a Arc<App>, Demand)>,
     /// The agent of the instances' volumes.
-    pub home: Option<&'a AgentProfile>,
+    pub volume_agent: Option<&'a AgentProfile>,
     pub creation: Option<Creation<'a>>,
     pub old: Option<Holding>,
 }
@@ -68,7 +68,7 @@ impl<'a> Step<'a> {
 
         let by_id = BTreeMap::from_iter(services.iter().map(|service| (&service.app.id, service)));
         let is_tried = |app: &App| by_id.get(&app.id).is_some_and(|service| service.is_tried());
-        // While a name has rival volumes, the set's agent is unknown.
+        // While a name has contested volumes, the set's agent is unknown.
         for set in sets.iter().filter(|set| set.doubt(volumes).is_none()) {
             let mut carried = carry_over.volumes.iter();
             let carried = carried.find(|volume| set.volumes.contains(volume.key()));
@@ -77,18 +77,26 @@ impl<'a> Step<'a> {
                 None => Creation::for_members(set, is_tried, volumes),
             };
 
-            let Some(home) = set.home(volumes).or(carried.map(|volume| volume.agent())) else {
+            let Some(volume_agent) =
+                set.volume_agent(volumes).or(carried.map(|volume| volume.agent()))
+            else {
                 steps.extend(creation.map(|creation| Step::of_new_set(set, creation, &by_id)));
                 continue;
             };
-            steps.extend(creation.map(|creation| Step::of_new_volumes(creation, home)));
+            steps.extend(creation.map(|creation| Step::of_new_volumes(creation, volume_agent)));
 
             for (app, index) in &set.members {
                 if let Some(service) = by_id.get(&app.id)
                     && service.is_tried()
                     && service.staying.iter().all(|instance| instance.index != *index)
                 {
-                    steps.push(Step::at_home(service, *index, home, listing, engine));
+                    steps.push(Step::beside_volumes(
+                        service,
+                        *index,
+                        volume_agent,
+                        listing,
+                        engine,
+                    ));
                 }
             }
         }
@@ -113,27 +121,27 @@ impl<'a> Step<'a> {
             kind,
             awaits_run: service.awaits_run && kind != StepKind::Run,
             instances: vec![(app, app.demand())],
-            home: None,
+            volume_agent: None,
             creation: None,
             old,
         }
     }
 
     /// Returns the step of an instance that has volumes. Its share of the room counts as free.
-    fn at_home(
+    fn beside_volumes(
         service: &PlannedApp<'a>,
         index: u32,
-        home: &'a AgentProfile,
+        volume_agent: &'a AgentProfile,
         listing: &Listing,
         engine: &InstanceEngine,
     ) -> Step<'a> {
         let mut outdated = service.outdated.iter().copied();
-        let old = outdated.find(|old| old.index == index && old.agent.id == home.id);
+        let old = outdated.find(|old| old.index == index && old.agent.id == volume_agent.id);
         let ports: &[u16] = old.map_or(&[], |old| &old.task.ports);
         let mut held = old.map(Instance::demand).unwrap_or_default();
 
         if let Some(stored) = service.old.filter(|stored| has_share(stored, index))
-            && let Some(agent) = listing.agent(&home.id)
+            && let Some(agent) = listing.agent(&volume_agent.id)
         {
             let room = engine.labels(&(&RoomId::of(stored)).into());
             let idle = Size::of_resources(&agent.free.filter(|resource| room.owns(resource)));
@@ -148,13 +156,16 @@ impl<'a> Step<'a> {
             kind: if starts_first { StepKind::StartFirst } else { StepKind::StopFirst },
             awaits_run: false,
             instances: vec![(service.app, service.app.demand())],
-            home: Some(home),
+            volume_agent: Some(volume_agent),
             creation: None,
-            old: Some(Holding { agent: home.id.clone(), resources: resources(&held, ports) }),
+            old: Some(Holding {
+                agent: volume_agent.id.clone(),
+                resources: resources(&held, ports),
+            }),
         }
     }
 
-    fn of_new_volumes(creation: Creation<'a>, home: &'a AgentProfile) -> Step<'a> {
+    fn of_new_volumes(creation: Creation<'a>, volume_agent: &'a AgentProfile) -> Step<'a> {
         let app = creation.app;
         let demand = Demand { disk_mb: disk_mb(&creation), ..Size::default().demand(&app.role) };
         Step {
@@ -162,7 +173,7 @@ impl<'a> Step<'a> {
             kind: StepKind::Add,
             awaits_run: false,
             instances: vec![(app, demand)],
-            home: Some(home),
+            volume_agent: Some(volume_agent),
             creation: Some(creation),
             old: None,
         }
@@ -204,7 +215,7 @@ impl<'a> Step<'a> {
             kind,
             awaits_run: false,
             instances,
-            home: None,
+            volume_agent: None,
             creation: Some(creation),
             old,
         }
@@ -212,7 +223,11 @@ impl<'a> Step<'a> {
 
     /// Returns a key that is equal for the steps that need the same resources on the same agents.
     pub fn likeness(&self) -> (PathId, Option<AgentId>, bool) {
-        (self.app.id.clone(), self.home.map(|home| home.id.clone()), self.creation.is_some())
+        (
+            self.app.id.clone(),
+            self.volume_agent.map(|volume_agent| volume_agent.id.clone()),
+            self.creation.is_some(),
+        )
     }
 
     /// Returns a key that puts the steps with the fewest choices first, and then the largest. The
@@ -222,8 +237,8 @@ impl<'a> Step<'a> {
         let is_unconstrained = self.instances.iter().all(|(app, _)| app.constraints.is_empty());
         let mem_mb = self.quantities().get(&ResourceName::MEM);
         let size = ((self.kind == StepKind::StartFirst).then_some(mem_mb), Reverse(mem_mb));
-        let stage = (self.awaits_run, self.home.is_none(), self.kind);
-        (stage, is_unconstrained, self.creation.is_none(), size)
+        let phase = (self.awaits_run, self.volume_agent.is_none(), self.kind);
+        (phase, is_unconstrained, self.creation.is_none(), size)
     }
 
     pub fn quantities(&self) -> Quantities {

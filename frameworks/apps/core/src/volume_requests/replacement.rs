@@ -52,7 +52,7 @@ impl Replacement {
         let selector = Selector::of_project(&app.volume_project(), keys);
         let grant = cluster.grants(volumes).for_replacement(&selector, &app.role)?;
         let set = set.ok_or_else(|| refusal(Irreplaceable::Missing))?;
-        if set.home(volumes).is_none() && set.doubt(volumes).is_none() {
+        if set.volume_agent(volumes).is_none() && set.doubt(volumes).is_none() {
             return Err(refusal(Irreplaceable::InProgress));
         }
 

@@ -115,15 +115,15 @@ impl Workload {
     }
 
     /// Returns the hosts of two running instances that have the same index but different volumes.
-    pub fn rival_volumes(&self) -> Option<AdoptionMisfit> {
+    pub fn conflicting_volumes(&self) -> Option<AdoptionMisfit> {
         self.instances().filter(|instance| instance.is_foreign && instance.is_resident()).find_map(
             |found| {
                 let slot = self.instances.slot((None, found.index)).iter();
                 let running = Vec::from_iter(slot.filter(|instance| is_active(instance)));
                 let [first, second, ..] = running[..] else { return None };
-                let tasks =
-                    [first, second].map(|rival| (rival.task_id(), rival.agent.name().to_owned()));
-                Some(AdoptionMisfit::Rivals(Box::new(tasks)))
+                let tasks = [first, second]
+                    .map(|competitor| (competitor.task_id(), competitor.agent.name().to_owned()));
+                Some(AdoptionMisfit::SameIndex(Box::new(tasks)))
             },
         )
     }
@@ -331,25 +331,25 @@ impl Workload {
             return;
         };
 
-        let mut rivals = self.instances.slot((None, instance.index)).to_vec();
-        rivals.retain(|other| other.id != *id && other.goal <= Goal::Stopped);
-        if instance.is_idle() && !rivals.iter().all(Instance::is_idle) {
+        let mut competitors = self.instances.slot((None, instance.index)).to_vec();
+        competitors.retain(|other| other.id != *id && other.goal <= Goal::Stopped);
+        if instance.is_idle() && !competitors.iter().all(Instance::is_idle) {
             self.instances.stop(id, Goal::Kept, Stop::Retire, round, cluster, volumes);
             return;
         }
 
-        for rival in rivals {
-            // The volumes of a rival from the backup were wiped or replaced before a newer instance
-            // got its index. Replaced volumes still exist.
-            if rival.is_idle()
-                && !rival.is_foreign
-                && cluster.may_lack(&rival.id)
-                && let Some(old) = volumes.of_instance(&rival.id)
+        for competitor in competitors {
+            // The volumes of an instance from the backup were wiped or replaced before a newer
+            // instance got its index. Replaced volumes still exist.
+            if competitor.is_idle()
+                && !competitor.is_foreign
+                && cluster.may_lack(&competitor.id)
+                && let Some(old) = volumes.of_instance(&competitor.id)
                 && let Ok(grant) = cluster.grants(volumes).for_retirement(&old)
             {
                 volumes.replace(grant, None);
                 self.instances.stop(
-                    &rival.id,
+                    &competitor.id,
                     Goal::Replaced,
                     Stop::Retire,
                     round,
@@ -357,7 +357,14 @@ impl Workload {
                     volumes,
                 );
             } else {
-                self.instances.stop(&rival.id, Goal::Kept, Stop::Retire, round, cluster, volumes);
+                self.instances.stop(
+                    &competitor.id,
+                    Goal::Kept,
+                    Stop::Retire,
+                    round,
+                    cluster,
+                    volumes,
+                );
             }
         }
     }

@@ -54,7 +54,7 @@ impl Workload {
         images: ImageView,
     ) -> Vec<scheduler::Demand> {
         if need.app.has_mounts() {
-            return self.demands_at_home(&need.app, &round.config, &cluster.engine, volumes);
+            return self.demands_beside_volumes(&need.app, &round.config, &cluster.engine, volumes);
         }
 
         let mut demands = Vec::new();
@@ -104,7 +104,7 @@ impl Workload {
     }
 
     /// Asks for the agents that have the volumes of the next launches and replacements.
-    fn demands_at_home(
+    fn demands_beside_volumes(
         &self,
         app: &App,
         config: &Config,
@@ -116,9 +116,9 @@ impl Workload {
         let may_preempt = config.preempt && self.unplaced().next().is_none();
 
         let slots = self.due_slots(app).chain(self.unplaced().map(Instance::slot));
-        let homes = slots.filter_map(|(_, index)| volumes.agent_for(app, index).ok()?);
-        let demands = homes.take(PLACE_DEMANDS_MAX).filter_map(|home| {
-            Statement::of_owner(&app.demand(), &room, &home.id)?.into_message(may_preempt)
+        let volume_agents = slots.filter_map(|(_, index)| volumes.agent_for(app, index).ok()?);
+        let demands = volume_agents.take(PLACE_DEMANDS_MAX).filter_map(|volume_agent| {
+            Statement::of_owner(&app.demand(), &room, &volume_agent.id)?.into_message(may_preempt)
         });
         demands.collect()
     }

@@ -17,7 +17,7 @@ use super::gang::attempt::GangAttempt;
 use super::places::{check_relaunch, refusal};
 use super::scale_order::prepare_new_volume;
 use super::slots::SlotKey;
-use super::target::{Mark, RolloutStage, WorkloadKind, active};
+use super::target::{Mark, RolloutPhase, WorkloadKind, active};
 use super::tasks::note_task;
 use crate::agents::Agents;
 use crate::built_images::ImageView;
@@ -273,7 +273,8 @@ impl Workload {
             let is_covered = is_per_agent
                 && (self.instances.occupancy().instances_on(&agent.id) > 0 || !takes_new_agents)
                 && !template.idle_by_agent.contains_key(&agent.id);
-            let is_away = app.has_mounts() && self.slot_at_home(app, &agent.id, volumes).is_none();
+            let is_away =
+                app.has_mounts() && self.slot_with_volumes_on(app, &agent.id, volumes).is_none();
             if is_covered
                 || is_away
                 || self.is_vacating(&agent.id)
@@ -438,7 +439,7 @@ impl Workload {
         }
 
         if template.app.has_mounts() {
-            self.launch_at_home(template, offer, round, cluster, volumes)?;
+            self.launch_beside_volumes(template, offer, round, cluster, volumes)?;
         } else if let Some(outcome) = self.relaunch_any(template, offer, round, cluster, volumes) {
             outcome?;
         } else {
@@ -470,7 +471,7 @@ impl Workload {
 
     /// Launches an instance whose project's volumes are on the offer's agent. It has no other
     /// agent, so neither its constraints nor a broken network keep it away.
-    fn launch_at_home(
+    fn launch_beside_volumes(
         &mut self,
         template: &Template,
         offer: &mut Offer,
@@ -479,7 +480,8 @@ impl Workload {
         volumes: &mut Volumes,
     ) -> Result<(), Vec<Mismatch>> {
         let app = template.app;
-        let Some(key @ (_, index)) = self.slot_at_home(app, &offer.agent().id, volumes) else {
+        let Some(key @ (_, index)) = self.slot_with_volumes_on(app, &offer.agent().id, volumes)
+        else {
             return Err(vec![Mismatch::Reservation]);
         };
         let mut mismatches = self.bans(round, &cluster.last_restore, volumes);
@@ -517,7 +519,12 @@ impl Workload {
     }
 
     /// Returns the first slot that is due for `app`, and whose volumes are on `agent`.
-    fn slot_at_home(&self, app: &App, agent: &AgentId, volumes: &Volumes) -> Option<SlotKey> {
+    fn slot_with_volumes_on(
+        &self,
+        app: &App,
+        agent: &AgentId,
+        volumes: &Volumes,
+    ) -> Option<SlotKey> {
         if !volumes.has_project_on(&app.volume_project(), agent) {
             return None;
         }
@@ -538,7 +545,7 @@ impl Workload {
             for old in slots.iter().filter(|old| old.task.stopping && is_writer(old)) {
                 due.retain(|(_, index)| *index != old.index);
             }
-        } else if !matches!(target.stage, RolloutStage::Canaries(_)) || !target.matches(app) {
+        } else if !matches!(target.phase, RolloutPhase::Canaries(_)) || !target.matches(app) {
             due.extend(Mark::EMPTY.into_iter().flat_map(|mark| slots.marked(mark)));
             let missing = self.capacity().missing_slots(slots) as usize;
             due.extend(slots.free_slots().take(missing.min(PROJECT_VOLUMES_MAX)));
@@ -772,7 +779,7 @@ impl Workload {
         let key = match &target.app.mezzo.job {
             Some(job) => first(Mark::Vacant).or_else(|| self.record.runs.take_slot(job)),
             None if target.is_pinned() => self.record.replacements.waiting(&self.instances).next(),
-            None if matches!(target.stage, RolloutStage::Canaries(_)) && target.matches(app) => {
+            None if matches!(target.phase, RolloutPhase::Canaries(_)) && target.matches(app) => {
                 first(Mark::Outdated)
             }
             None if placed.is_some() => placed,

@@ -27,7 +27,7 @@ pub(super) enum NoConsent {
 }
 
 #[derive(Clone, Copy, Default, PartialEq)]
-enum QuestionStage {
+enum QuestionPhase {
     /// The next stop needs a new question.
     #[default]
     Due,
@@ -39,7 +39,7 @@ enum QuestionStage {
 
 #[derive(Default)]
 struct LaunchQuestion {
-    stage: QuestionStage,
+    phase: QuestionPhase,
     /// The last answer. It explains the wait until the next answer arrives.
     refusal: Option<String>,
 }
@@ -57,16 +57,16 @@ impl LaunchChecks {
         round: &mut Round,
     ) -> Result<(), NoConsent> {
         let question = self.0.entry((agent.clone(), app.config_version())).or_default();
-        let used_now = QuestionStage::Used(round.now.mono_ns);
+        let used_now = QuestionPhase::Used(round.now.mono_ns);
         if question.refusal.is_none()
-            && [QuestionStage::Answered, used_now].contains(&question.stage)
+            && [QuestionPhase::Answered, used_now].contains(&question.phase)
         {
-            question.stage = used_now;
+            question.phase = used_now;
             return Ok(());
         }
 
-        if matches!(question.stage, QuestionStage::Due | QuestionStage::Used(_)) {
-            question.stage = QuestionStage::Asked;
+        if matches!(question.phase, QuestionPhase::Due | QuestionPhase::Used(_)) {
+            question.phase = QuestionPhase::Asked;
             round.ask(Effect::CheckLaunch(LaunchCheck { app: app.clone(), agent: agent.clone() }));
         }
         Err(question.refusal.clone().map_or(NoConsent::Unanswered, NoConsent::Refused))
@@ -83,7 +83,7 @@ impl LaunchChecks {
         if refusal.is_some() {
             round.ensure_timer(Timer::App(app.id.clone(), AppTimer::LaunchCheck), RETRY_DELAY);
         }
-        *question = LaunchQuestion { stage: QuestionStage::Answered, refusal };
+        *question = LaunchQuestion { phase: QuestionPhase::Answered, refusal };
     }
 
     /// Returns whether the last answer of an agent about `app` was a refusal.
@@ -100,8 +100,8 @@ impl LaunchChecks {
     /// Lets the next stop ask the agents that have refused again.
     pub fn expire_refusals(&mut self) {
         for question in self.0.values_mut() {
-            if question.stage == QuestionStage::Answered && question.refusal.is_some() {
-                question.stage = QuestionStage::Due;
+            if question.phase == QuestionPhase::Answered && question.refusal.is_some() {
+                question.phase = QuestionPhase::Due;
             }
         }
     }

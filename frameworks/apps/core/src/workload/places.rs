@@ -296,7 +296,7 @@ impl Workload {
         images: ImageView,
     ) -> Result<(), NoPlace> {
         let template = self.replacement_template(instance, cluster, images)?;
-        check_home(template.app, instance, cluster, volumes)?;
+        check_volume_agent(template.app, instance, cluster, volumes)?;
         self.check_own_agent(&template, instance, round, cluster, volumes)?;
         if instance.is_resident() {
             return Ok(());
@@ -576,26 +576,26 @@ impl Workload {
 }
 
 /// Checks that `app` may have its volumes, and that they and its room are on the instance's agent.
-fn check_home(
+fn check_volume_agent(
     app: &App,
     instance: &Instance,
     cluster: &Cluster,
     volumes: &Volumes,
 ) -> Result<(), NoPlace> {
     let grant = cluster.grants(volumes).for_launch(app, instance.index, Some(&instance.id))?;
-    let Some(home) = grant.agent() else { return Ok(()) };
-    let is_at_home = home.id == instance.agent.id;
+    let Some(volume_agent) = grant.agent() else { return Ok(()) };
+    let is_beside_volumes = volume_agent.id == instance.agent.id;
 
     let mut needed = Size::of(&app.demand());
-    if is_at_home && instance.has_task_in_room() && instance.app.role == app.role {
+    if is_beside_volumes && instance.has_task_in_room() && instance.app.role == app.role {
         needed = needed - Size::of(&instance.demand());
     }
-    if !cluster.rooms.idle(app, &home.id).covers(needed) {
+    if !cluster.rooms.idle(app, &volume_agent.id).covers(needed) {
         return Err(NoPlace::Room);
     }
 
     // Only an offer shows that another agent can start a task.
-    if is_at_home { Ok(()) } else { Err(NoPlace::Leaving) }
+    if is_beside_volumes { Ok(()) } else { Err(NoPlace::Leaving) }
 }
 
 /// Returns whether `new` needs a volume driver, a host path or a setting of the container that a

@@ -401,8 +401,8 @@ impl Workload {
 
         let rejections = rejections?;
         let summary = rejections.summary()?;
-        let home = self.home_suffix(Some(rejections)).unwrap_or_default();
-        Some(format!("{instances} cannot start: {summary}{home}"))
+        let volume_agent = self.agent_suffix(Some(rejections)).unwrap_or_default();
+        Some(format!("{instances} cannot start: {summary}{volume_agent}"))
     }
 
     /// Describes the instances in one sentence. An `obstacle` replaces their numbers, unless
@@ -448,14 +448,14 @@ impl Workload {
         let need = self.need().filter(|need| need.count > 0 || self.expected() == 0)?;
         let instances = counted(need.count.max(1), "instance");
         let role = &need.app.role;
-        let home = self.home_suffix(None).unwrap_or_default();
+        let volume_agent = self.agent_suffix(None).unwrap_or_default();
         Some(format!(
-            "{instances} cannot start: no agent has offered resources to the role {role}{home}"
+            "{instances} cannot start: no agent has offered resources to the role {role}{volume_agent}"
         ))
     }
 
     /// Names the agent for which an instance with volumes waits.
-    fn home_suffix(&self, rejections: Option<&Rejections>) -> Option<String> {
+    fn agent_suffix(&self, rejections: Option<&Rejections>) -> Option<String> {
         let instance =
             self.instances().find(|instance| is_waiting(instance) && instance.is_resident())?;
         let Instance { index, agent, .. } = instance;

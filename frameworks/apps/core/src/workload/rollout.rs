@@ -22,7 +22,7 @@ use super::instances::Instances;
 use super::replacements::Replacements;
 use super::scale_order::{StopOrder, instances_to_resume, put_first, volumes_to_reclaim};
 use super::slots::{SlotKey, Slots};
-use super::target::{Mark, RolloutStage, WorkloadKind};
+use super::target::{Mark, RolloutPhase, WorkloadKind};
 use crate::cluster::Cluster;
 use crate::round::Round;
 use crate::{Goal, Instance};
@@ -59,20 +59,20 @@ impl Capacity {
         let min_in_update =
             stop_first_count.map_or(min_healthy, |count| desired.saturating_sub(count));
 
-        if slots.count(Mark::Stale) > 0 && target.stage == RolloutStage::Rolling {
+        if slots.count(Mark::Stale) > 0 && target.phase == RolloutPhase::Rolling {
             min_healthy = min_in_update;
         } else if max_tasks > desired {
             // An instance that leaves its agent waits for its replacement.
             min_healthy = desired;
         }
 
-        let canaries = match target.stage {
-            RolloutStage::Canaries(count) => count.min(desired),
-            RolloutStage::Rolling | RolloutStage::Waiting => 0,
+        let canaries = match target.phase {
+            RolloutPhase::Canaries(count) => count.min(desired),
+            RolloutPhase::Rolling | RolloutPhase::Waiting => 0,
         };
         // Canaries that remain from a failure or a larger app must leave room for the stable
         // instances.
-        if let RolloutStage::Canaries(_) = target.stage {
+        if let RolloutPhase::Canaries(_) = target.phase {
             max_tasks = max_tasks.saturating_add(canaries.max(slots.count(Mark::Current)));
         }
         Capacity { desired, canaries, min_healthy, min_in_update, max_tasks }
@@ -104,9 +104,9 @@ impl Capacity {
         let outdated = slots.count(Mark::Outdated) - delayed;
         let canaries = self.canaries.saturating_sub(slots.count(Mark::Current) + delayed);
 
-        let (app, count) = match (target.stage, &target.stand_in) {
-            (RolloutStage::Rolling, Some(stand_in)) if is_stuck && empty > 0 => (stand_in, empty),
-            (RolloutStage::Rolling, _) => (&target.app, empty + outdated),
+        let (app, count) = match (target.phase, &target.stand_in) {
+            (RolloutPhase::Rolling, Some(stand_in)) if is_stuck && empty > 0 => (stand_in, empty),
+            (RolloutPhase::Rolling, _) => (&target.app, empty + outdated),
             (_, Some(stand_in)) if empty > 0 || canaries == 0 => (stand_in, empty),
             _ => (&target.app, outdated.min(canaries)),
         };

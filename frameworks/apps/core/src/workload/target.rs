@@ -27,7 +27,7 @@ pub(super) enum WorkloadKind {
 
 /// The share of the instances that the newest release gets.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum RolloutStage {
+pub(super) enum RolloutPhase {
     /// The release replaces all instances.
     Rolling,
     /// The release keeps its instances, and starts no further instance. It waits for other apps,
@@ -122,7 +122,7 @@ pub(super) struct Target {
     /// The app's `instances`, or the number that autoscaling has chosen.
     pub count: u32,
     pub kind: WorkloadKind,
-    pub stage: RolloutStage,
+    pub phase: RolloutPhase,
     /// The definition for the empty slots that `app` may not or cannot fill.
     pub stand_in: Option<Arc<App>>,
     /// `Ok` if the instances on suspect agents get spares.
@@ -141,21 +141,21 @@ impl Target {
 
         let conditions = &releases.conditions;
         let mut stand_in = releases.stand_in().map(|release| with_settings(release, &app));
-        let stage = if conditions.lack_only_promotion() {
-            RolloutStage::Canaries(app.mezzo.canary.unwrap_or(0).max(1))
+        let phase = if conditions.lack_only_promotion() {
+            RolloutPhase::Canaries(app.mezzo.canary.unwrap_or(0).max(1))
         } else if conditions.needs_promotion {
-            RolloutStage::Canaries(0)
+            RolloutPhase::Canaries(0)
         } else if conditions.are_limiting() {
-            RolloutStage::Waiting
+            RolloutPhase::Waiting
         } else if is_resizing {
             stand_in = Some(app.clone());
-            RolloutStage::Waiting
+            RolloutPhase::Waiting
         } else {
-            RolloutStage::Rolling
+            RolloutPhase::Rolling
         };
 
         let spares = app.check_spares().and(stand_in.as_deref().map_or(Ok(()), App::check_spares));
-        Target { app, count, kind, stage, stand_in, spares }
+        Target { app, count, kind, phase, stand_in, spares }
     }
 
     /// Returns whether a relaunch must use the same agent.
@@ -199,12 +199,12 @@ impl Target {
     }
 
     pub fn is_canary(&self, instance: &Instance) -> bool {
-        matches!(self.stage, RolloutStage::Canaries(_)) && self.is_current(instance)
+        matches!(self.phase, RolloutPhase::Canaries(_)) && self.is_current(instance)
     }
 
     /// Returns the definition that replaces an instance that must go.
     pub fn replacement(&self) -> Option<&Arc<App>> {
-        if self.stage == RolloutStage::Rolling { Some(&self.app) } else { self.stand_in.as_ref() }
+        if self.phase == RolloutPhase::Rolling { Some(&self.app) } else { self.stand_in.as_ref() }
     }
 
     /// Returns whether an instance was launched because the newest release could not fill its slot.
@@ -248,7 +248,7 @@ impl Target {
     /// they are reserved.
     pub fn missing_room(&self, instance: &Instance) -> Option<Demand> {
         let must_grow_here = self.kind == WorkloadKind::Resident
-            && self.stage == RolloutStage::Rolling
+            && self.phase == RolloutPhase::Rolling
             && self.tier(instance) == Tier::Outdated;
         if !must_grow_here || instance.has_room_for == Some(self.app.config_version()) {
             return None;
@@ -305,7 +305,7 @@ impl Target {
             None if is_movable && slot.iter().any(|old| self.must_end_first(old)) => {}
             // An earlier release that has completed must not start again as a stand-in.
             None if slot.iter().any(Instance::has_completed) => {
-                let is_due = self.stage == RolloutStage::Rolling;
+                let is_due = self.phase == RolloutPhase::Rolling;
                 marks.push(if is_due { Mark::Outdated } else { Mark::Completed });
             }
             None if is_movable || slot.iter().any(Instance::is_idle) => marks.push(Mark::Vacant),
@@ -368,7 +368,7 @@ impl Target {
     fn is_unwanted(&self, instance: &Instance) -> bool {
         match self.tier(instance) {
             Tier::Evacuating => true,
-            Tier::Outdated => self.stage == RolloutStage::Rolling,
+            Tier::Outdated => self.phase == RolloutPhase::Rolling,
             Tier::Current => false,
         }
     }

@@ -16,7 +16,7 @@ use super::failures::is_failed_start;
 use super::gang::attempt;
 use super::gang::attempt::stop_ranks;
 use super::instances::{ask_master, is_agent_lost};
-use super::target::{RolloutStage, WorkloadKind};
+use super::target::{RolloutPhase, WorkloadKind};
 use super::{RunNews, Workload, resize, rollout, scale_order};
 use crate::cluster::Cluster;
 use crate::instance::{Phase, creation_after, message_of};
@@ -313,7 +313,7 @@ impl Workload {
             let target = self.instances.target();
             let is_current = target.is_current(instance);
             let is_relaunched =
-                is_current || target.stage != RolloutStage::Rolling || target.is_stand_in(instance);
+                is_current || target.phase != RolloutPhase::Rolling || target.is_stand_in(instance);
             self.record.failures.set_last(instance, message, round.time());
 
             // The failures of an old version must not delay the version that repairs it.
@@ -472,11 +472,11 @@ impl Workload {
     }
 
     /// Stops the tasks that mount `keys`, because a user has given these names to other volumes,
-    /// which are on `home` or do not exist yet. A job's runs end.
+    /// which are on `volume_agent` or do not exist yet. A job's runs end.
     pub fn leave_volumes(
         &mut self,
         keys: &BTreeSet<VolumeKey>,
-        home: Option<&AgentProfile>,
+        volume_agent: Option<&AgentProfile>,
         round: &mut Round,
         cluster: &mut Cluster,
         volumes: &mut Volumes,
@@ -490,8 +490,9 @@ impl Workload {
 
         for old in leaving {
             // A task that may write to the chosen volume must never be given up.
-            let is_at_home = home.is_some_and(|home| home.id == old.agent.id);
-            let goal = if is_at_home { Goal::Running } else { Goal::Replaced };
+            let is_beside_volumes =
+                volume_agent.is_some_and(|volume_agent| volume_agent.id == old.agent.id);
+            let goal = if is_beside_volumes { Goal::Running } else { Goal::Replaced };
             self.instances.stop(&old.id, goal, Stop::Requested, round, cluster, volumes);
         }
         self.reset_failures(round);

@@ -1,7 +1,7 @@
 //! The messages that a target of notifications gets from the core's journal.
 
 use mezzo_apps_notifications::api::NewTarget;
-use mezzo_apps_notifications::{Notifier, Rights, Round, TargetId, TargetSecrets};
+use mezzo_apps_notifications::{DeliveryRound, Notifier, Rights, TargetId, TargetSecrets};
 use mezzo_journal::Entry;
 use mezzo_proto::v1::TaskState;
 use serde_json::json;
@@ -25,7 +25,7 @@ impl Rights for Administrator {
 /// Lets a second pass, and returns the entries of each new message.
 fn tick(world: &mut World, notifier: &mut Notifier) -> Vec<Vec<Entry>> {
     world.run(1.0);
-    let requests = notifier.advance(&Round {
+    let requests = notifier.advance(&DeliveryRound {
         now: world.now(),
         journal: world.scheduler.journal(),
         rights: &Administrator,

@@ -234,7 +234,7 @@ fn user_chooses_between_two_databases_with_the_same_index() {
     world.run(60.0);
     let refusal = world.execute(Command::Adopt(id("/db")));
     assert!(
-        matches!(refusal, Err(Error::NotAdoptable(_, AdoptionMisfit::Rivals(_)))),
+        matches!(refusal, Err(Error::NotAdoptable(_, AdoptionMisfit::SameIndex(_)))),
         "{refusal:?}"
     );
 

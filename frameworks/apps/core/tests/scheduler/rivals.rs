@@ -25,11 +25,11 @@ struct Sighting {
 
 /// An observer that derives the owners from the routes alone.
 #[derive(Default)]
-pub struct Rivals {
+pub struct SameIndex {
     sightings: BTreeMap<String, Sighting>,
 }
 
-impl Rivals {
+impl SameIndex {
     pub fn compete(&mut self, world: &mut World) {
         allow(world, "1");
         for _ in 0..ACTIONS {

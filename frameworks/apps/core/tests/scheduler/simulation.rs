@@ -36,7 +36,7 @@ use serde_json::{Value, json};
 use crate::cluster::ClusterExt;
 use crate::requests::{BROKEN, TOO_LARGE, User, give_up_volumes};
 use crate::resident_data::choose;
-use crate::rivals::Rivals;
+use crate::rivals::SameIndex;
 use crate::team::Team;
 use crate::world::{Records, World, app, id, job, resident, with_volume};
 use crate::{https, journal, refusals};
@@ -151,7 +151,7 @@ fn simulate(seed: u64) -> World {
     check_failing_index(&mut world);
     check_broken_agent(&mut world);
     journal::check_at_rest(&mut world);
-    Rivals::default().compete(&mut world);
+    SameIndex::default().compete(&mut world);
     refusals::check_restart(&mut world);
     world
 }

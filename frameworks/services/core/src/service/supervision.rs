@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use mezzo_instances::deliberate_bug::{Bug, is_on};
-use mezzo_instances::{Standing, Stop};
+use mezzo_instances::{Stop, TaskRelation};
 use mezzo_proto::v1::task_status::{Reason, Source};
 use mezzo_proto::v1::{self, TaskState};
 use mezzo_text::OutOfMemory;
@@ -58,17 +58,17 @@ impl Service {
         status: &v1::TaskStatus,
         cx: &mut Context,
     ) -> bool {
-        let standing = if self.update_node(task.node, status, cx) {
-            Standing::Recorded
+        let relation = if self.update_node(task.node, status, cx) {
+            TaskRelation::Recorded
         } else if cx.was_restored && self.definition.id.launch_serial(task).is_none() {
             return false;
         } else if self.is_stray(task) {
-            Standing::Stray
+            TaskRelation::Stray
         } else {
-            Standing::Obsolete
+            TaskRelation::Obsolete
         };
 
-        cx.engine.update(cx.now, &self.owner(), status, standing);
+        cx.engine.update(cx.now, &self.owner(), status, relation);
         // An agent that returns late can reveal a stray after the service has resumed.
         self.record_hold(cx);
         true

@@ -101,10 +101,11 @@ impl Catalog {
 
     /// Checks that `app` takes a claim from no other role. An assignment overrules an owner.
     pub(super) fn check_owners(&self, claim: &Claim, app: &App) -> Result<(), RouteError> {
-        let rivals = self.routes.ledger.owners(claim).filter(|owner| {
+        let competitors = self.routes.ledger.owners(claim).filter(|owner| {
             !owner.admits(app) && self.domains.foreign_assignment(claim, &owner.role).is_none()
         });
-        let longest = rivals.max_by_key(|owner| (owner.expires_at.is_none(), owner.expires_at));
+        let longest =
+            competitors.max_by_key(|owner| (owner.expires_at.is_none(), owner.expires_at));
         longest.map_or(Ok(()), |owner| Err(owner.refusal()))
     }
 

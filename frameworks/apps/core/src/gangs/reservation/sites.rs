@@ -7,7 +7,7 @@ use mezzo_types::AgentId;
 use crate::Listing;
 use crate::reservation_id::InstanceEngine;
 use crate::store::{Snapshot, Store, Table};
-use crate::trial::relief::role_of_gang;
+use crate::trial::without_gangs::role_of_gang;
 
 /// The agents by role. A role gets offers while it has a site, so that a reservation is freed
 /// whenever it returns: after the gang's tasks, or with an agent that was unreachable.

@@ -158,7 +158,7 @@ impl ProjectCopies {
             room.is_some_and(|room| room.lacking(&app.id) == Size::default())
         });
 
-        has_volumes && (has_rooms || super::is_home(agent, data))
+        has_volumes && (has_rooms || super::is_volume_agent(agent, data))
     }
 
     pub fn discard(self, volumes: &mut Volumes) {

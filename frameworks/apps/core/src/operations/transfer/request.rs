@@ -12,7 +12,7 @@ use crate::operations::data::Data;
 use crate::operations::destination::check_count;
 use crate::operations::plan::PlannedOperation;
 use crate::operations::selection;
-use crate::operations::standstill::Standstill;
+use crate::operations::task_stop::TaskStop;
 use crate::operations::work::Work;
 use crate::operations::{Operations, View};
 use crate::workload::Workload;
@@ -51,7 +51,7 @@ pub(in crate::operations) fn plan_transfer(
         fixed_mb,
         current: current.map(|volume| (volume.id().clone(), volume.agent().clone())),
         destination: None,
-        standstill: Standstill::default(),
+        task_stop: TaskStop::default(),
         stopped: BTreeSet::new(),
         downtime: None,
     };
@@ -148,11 +148,11 @@ fn check_volume(work: &TransferWork, selector: &Selector, view: View) -> Result<
     }
 
     let data = Data::of(selector, view);
-    let Some(home) = data.silent_home(selector, view) else { return Ok(()) };
-    let host = home.name().to_owned();
+    let Some(volume_agent) = data.silent_agent(selector, view) else { return Ok(()) };
+    let host = volume_agent.name().to_owned();
     Err(match data.members.iter().find(|(app, _)| app.mezzo.job.is_none()) {
         Some((app, index)) => {
-            TransferError::SilentHome { host, app: app.id.clone(), index: *index }.into()
+            TransferError::SilentVolumeAgent { host, app: app.id.clone(), index: *index }.into()
         }
         None => OperationError::SilentSource(host).into(),
     })

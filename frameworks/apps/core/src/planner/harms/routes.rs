@@ -70,10 +70,10 @@ pub(super) fn shared(harms: &Harms) -> Vec<Harm> {
     for (_, app @ App { id, .. }) in harms.changes() {
         for route in routes_of(harms, app).iter().filter(|route| !has(id, route)) {
             let planned = planned.get_or_insert_with(|| PlannedRoutes::new(harms));
-            let rival = planned.of(route).into_iter().find(|(other, theirs)| {
+            let competitor = planned.of(route).into_iter().find(|(other, theirs)| {
                 other.id != *id && theirs.key() == route.key() && has(&other.id, route)
             });
-            let Some((other, _)) = rival else { continue };
+            let Some((other, _)) = competitor else { continue };
 
             let message = format!("{id} takes requests for {route} from {}", harms.name_of(other));
             let harm = Harm::new(HarmKind::SplitTraffic, id, message)

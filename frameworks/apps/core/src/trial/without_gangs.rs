@@ -9,29 +9,32 @@ use crate::quota::Quotas;
 use crate::reservation_id::{InstanceEngine, ReservationId};
 
 /// The parts of a listing that change when the gangs free their unused reservations.
-pub(crate) struct Relief {
+pub(crate) struct WithoutGangs {
     /// The free resources of the agents that have such a reservation.
     pub free: BTreeMap<AgentId, Resources>,
     pub quotas: Quotas,
 }
 
-impl Relief {
+impl WithoutGangs {
     /// Visits all agents.
-    pub fn of(listing: &Listing, engine: &InstanceEngine) -> Relief {
-        let mut relief = Relief { free: BTreeMap::new(), quotas: listing.quotas.clone() };
+    pub fn of(listing: &Listing, engine: &InstanceEngine) -> WithoutGangs {
+        let mut freed = WithoutGangs { free: BTreeMap::new(), quotas: listing.quotas.clone() };
         for agent in &listing.agents {
             for resource in agent.free.iter() {
                 let Some(role) = role_of_gang(resource, engine) else { continue };
-                relief.quotas.release(role, &Resources::from_iter([resource.clone()]).quantities());
-                relief.free.entry(agent.id.clone()).or_insert_with(|| relieve(&agent.free, engine));
+                freed.quotas.release(role, &Resources::from_iter([resource.clone()]).quantities());
+                freed
+                    .free
+                    .entry(agent.id.clone())
+                    .or_insert_with(|| without_gangs(&agent.free, engine));
             }
         }
-        relief
+        freed
     }
 }
 
 /// Returns `resources` as they would be if the gangs freed their reservations.
-pub(crate) fn relieve(resources: &Resources, engine: &InstanceEngine) -> Resources {
+pub(crate) fn without_gangs(resources: &Resources, engine: &InstanceEngine) -> Resources {
     let reserved = resources.filter(|resource| role_of_gang(resource, engine).is_some());
     resources.without(&reserved) + reserved.pop_reservation()
 }

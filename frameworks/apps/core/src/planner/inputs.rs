@@ -1,9 +1,9 @@
 //! Finds the completed apps and jobs that must run again.
 //!
 //! A migration that has filled a database says nothing about the next database. Each file therefore
-//! repeats the completions whose basis no longer exists.
+//! repeats the completions whose inputs have changed.
 //!
-//! The *basis* consists of the app's volumes, and of the code and volumes of its direct and
+//! The inputs are the app's volumes, and the code and volumes of its direct and
 //! indirect dependencies. Code is the image, the command, the variables and the files.
 
 use std::collections::BTreeSet;
@@ -12,28 +12,28 @@ use mezzo_apps_model::{App, PathId};
 use mezzo_apps_volumes::Volumes;
 
 use super::{Draft, order};
-use crate::workload::{Basis, BasisPart, Workload};
+use crate::workload::{AppInputs, CompletionInputs, Workload};
 use crate::workloads::Workloads;
 
-/// Maximum numbers of apps in a basis, and of volumes for each app. Each write of a workload's
-/// record repeats its basis. Changes of further apps and volumes repeat nothing.
+/// Maximum numbers of apps among the inputs, and of volumes for each app. Each write of a
+/// workload's record repeats them. Changes of further apps and volumes repeat nothing.
 const APPS_MAX: usize = 32;
 const VOLUMES_MAX: usize = 8;
 
-impl Basis {
+impl CompletionInputs {
     /// Describes the present state. `stored` is a draft without changes.
-    pub fn of(id: &PathId, stored: &Draft, volumes: &Volumes) -> Basis {
+    pub fn of(id: &PathId, stored: &Draft, volumes: &Volumes) -> CompletionInputs {
         let apps = involved_apps(id, stored).into_iter().filter_map(|id| stored.app(id));
-        Basis { parts: apps.map(|app| BasisPart::of(app, volumes)).collect() }
+        CompletionInputs { parts: apps.map(|app| AppInputs::of(app, volumes)).collect() }
     }
 
-    /// Gives a new release to each app of a file whose basis no longer exists.
+    /// Gives a new release to each app of a file whose inputs have changed.
     pub fn repeat_outdated(draft: &mut Draft, workloads: &Workloads, volumes: &Volumes) {
         let parsed = draft.apps.values().flatten().filter(|app| app.version_info.is_none());
         let outdated = parsed.filter(|app| {
-            let basis = workloads.get(&app.id).and_then(Workload::basis);
+            let inputs = workloads.get(&app.id).and_then(Workload::inputs);
             app.repeats_after_changes()
-                && basis.is_some_and(|basis| !basis.exists(&app.id, draft, volumes))
+                && inputs.is_some_and(|inputs| !inputs.exists(&app.id, draft, volumes))
         });
 
         for id in Vec::from_iter(outdated.map(|app| app.id.clone())) {
@@ -50,13 +50,13 @@ impl Basis {
     }
 }
 
-impl BasisPart {
-    fn of(app: &App, volumes: &Volumes) -> BasisPart {
+impl AppInputs {
+    fn of(app: &App, volumes: &Volumes) -> AppInputs {
         let mounted = volumes.of_project(&app.volume_project()).filter(|volume| {
             volume.claims_name() && app.mounts().iter().any(|mount| mount.name == volume.key().name)
         });
         let lineages = mounted.map(|volume| volume.lineage().clone());
-        BasisPart {
+        AppInputs {
             app: app.id.clone(),
             code: app.code_hash(),
             volumes: lineages.take(VOLUMES_MAX).collect(),

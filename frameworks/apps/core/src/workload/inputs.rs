@@ -8,12 +8,12 @@ use crate::VolumeId;
 /// The app that has completed, and its direct and indirect dependencies.
 #[derive(Serialize, Deserialize)]
 #[serde(transparent)]
-pub(crate) struct Basis {
-    pub parts: Vec<BasisPart>,
+pub(crate) struct CompletionInputs {
+    pub parts: Vec<AppInputs>,
 }
 
 #[derive(Serialize, Deserialize)]
-pub(crate) struct BasisPart {
+pub(crate) struct AppInputs {
     pub app: PathId,
     pub code: String,
     /// The lineages of the volumes, which a move does not change.

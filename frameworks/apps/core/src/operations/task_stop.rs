@@ -17,7 +17,7 @@ use crate::workload::Workload;
 use crate::{Goal, Instance};
 
 #[derive(Default, Serialize, Deserialize)]
-pub(super) struct Standstill {
+pub(super) struct TaskStop {
     /// True while no task of an app may start with the volumes.
     is_locked: bool,
     /// The time at which the tasks were told to stop.
@@ -26,7 +26,7 @@ pub(super) struct Standstill {
     awaited: Vec<(PathId, u32)>,
 }
 
-impl Standstill {
+impl TaskStop {
     pub fn has_begun(&self) -> bool {
         self.began_at.is_some()
     }
@@ -56,7 +56,7 @@ impl Standstill {
         }
     }
 
-    /// Begins the standstill of a [locked](Self::lock) set.
+    /// Stops the tasks of a [locked](Self::lock) set.
     pub fn begin(&mut self, awaited: Vec<(PathId, u32)>, time: Timestamp) {
         self.began_at = Some(time);
         self.awaited = awaited;
