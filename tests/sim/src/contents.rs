@@ -334,6 +334,15 @@ impl World {
         true
     }
 
+    /// Lets a task continue after a restore of the masters, although a user had left its volumes.
+    /// Its kill was lost, so the scheduler sees only that it runs.
+    pub(crate) fn excuse_running_writers(&mut self) {
+        let written = self.written_volumes();
+        let Some(contents) = &mut self.contents else { return };
+        let outdated = Vec::from_iter(written.into_iter().filter(|id| !contents.is_latest(id)));
+        contents.wanted.extend(outdated);
+    }
+
     fn running_users(&self) -> Vec<User> {
         let Some(contents) = &self.contents else { return Vec::new() };
         let containers = self.agents.iter().flat_map(|agent| &agent.host.containers);

@@ -117,6 +117,9 @@ fn act(action: Action, operator: &mut Operator, world: &mut World, rng: &mut Rng
                     world.start_agent_later(agent, rng.between(2, 400) * 1_000 * MS);
                 }
             }
+            if action == OperatorAction::Restore {
+                world.excuse_running_writers();
+            }
             operator.act(action, world, rng).map(|()| "done".to_owned())
         }
         Action::CrashScheduler => {
