@@ -109,7 +109,7 @@ pub(super) fn stayed_apps(statuses: &[AppStatus]) -> Vec<Finding> {
 
 /// Lists the Compose services whose tasks have outlasted the first file after an upgrade.
 pub(super) fn tasks_before_mounts(statuses: &[AppStatus]) -> Option<Finding> {
-    let apps = statuses.iter().filter(|status| status.predates_mounts).map(|status| &status.app);
+    let apps = statuses.iter().filter(|status| status.task_lacks_mounts).map(|status| &status.app);
     let anonymous = apps
         .clone()
         .flat_map(|app| app.mounts().iter().filter(|mount| mount.is_anonymous_in(&app.id)));

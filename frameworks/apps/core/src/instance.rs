@@ -358,7 +358,7 @@ impl Instance {
     /// Returns whether the instance has used volumes that belong to its index. A task of Mezzo 0.2
     /// has only the volumes that it was launched with.
     pub(crate) fn has_data_of_index(&self) -> bool {
-        self.app.has_volume_per_replica() && !(self.task.predates_mounts && self.disks.is_empty())
+        self.app.has_volume_per_replica() && !(self.task.lacks_mounts && self.disks.is_empty())
     }
 
     /// Returns whether the instance has a task whose CPUs and memory return to its project's room.

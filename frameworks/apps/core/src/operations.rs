@@ -19,6 +19,7 @@
 
 mod data;
 mod destination;
+mod migration;
 mod operation;
 mod parts;
 mod plan;

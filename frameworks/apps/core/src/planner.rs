@@ -3,12 +3,12 @@
 
 mod aliases;
 mod built_images;
-mod carry_over;
 mod draft;
 mod harms;
 mod images;
 mod inputs;
 mod lost_access;
+mod migration;
 mod mount_error;
 mod mounts;
 mod order;

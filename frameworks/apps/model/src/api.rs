@@ -644,9 +644,9 @@ pub struct AppStatus {
     #[cfg_attr(test, ts(optional))]
     pub image_warning: Option<String>,
     /// True if a task from Mezzo 0.2 runs, which gets the project's volumes at its next start.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[serde(rename = "predatesMounts", default, skip_serializing_if = "std::ops::Not::not")]
     #[cfg_attr(test, ts(as = "Option<_>", optional))]
-    pub predates_mounts: bool,
+    pub task_lacks_mounts: bool,
     /// Set if the app has not returned with its project.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, ts(optional))]

@@ -66,9 +66,7 @@ impl FieldChange {
 impl AppChange {
     /// Compares the definitions, ignoring their versions. Hidden values count as changes too.
     pub fn between(old: Option<&App>, new: &App, values: Values) -> AppChange {
-        let old = old.map(|old| {
-            if new.predates_mounts() { old.clone() } else { old.carried_over(new.mounts()) }
-        });
+        let old = old.map(|old| old.migrated_for(new));
         let old = old.as_ref();
 
         let mut fields = Vec::new();

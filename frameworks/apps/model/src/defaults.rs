@@ -230,10 +230,10 @@ impl App {
     /// the app changes, so an unrelated change never applies a newer default.
     pub fn follow_defaults(&mut self, old: Option<&App>) {
         if self.defaulted.grace_period {
-            // The volumes of Mezzo 0.2 pass to the project without a restart.
+            // A migration alone restarts no task.
             let keeps = |old: &&App| {
                 old.has_default_grace()
-                    && (old.default_grace() == self.default_grace() || old.predates_mounts())
+                    && (old.default_grace() == self.default_grace() || old.is_migrated_by(self))
             };
             self.task_kill_grace_period_seconds = match old.filter(keeps) {
                 Some(old) => old.task_kill_grace_period_seconds,

@@ -88,9 +88,8 @@ impl App {
         errors.require(self.mezzo.instances == old.mezzo.instances, "/mezzo/instances", rule);
         errors.require(self.is_pod() == old.is_pod(), "/containers", rule);
 
-        let carries_over = old.predates_mounts() && !self.predates_mounts() && !self.is_resident();
         errors.require(
-            carries_over || fixed_volume_settings(self) == fixed_volume_settings(old),
+            old.is_migrated_by(self) || fixed_volume_settings(self) == fixed_volume_settings(old),
             self.volumes_path(),
             "persistent volumes cannot be added or removed, and only the size of a volume of the type 'root' or 'path' can change; \
              create a new app, or remove this app first",

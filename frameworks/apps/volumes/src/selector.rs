@@ -31,6 +31,11 @@ impl Selector {
         Selector { attachment: Attachment::Resource, owner: app.id.clone(), keys: keys.collect() }
     }
 
+    /// Returns the [owner](Self::owner) of the volumes that `app` uses.
+    pub fn owner_of(app: &App) -> PathId {
+        if app.is_resident() { app.id.clone() } else { app.volume_project() }
+    }
+
     pub fn has_views(&self) -> bool {
         self.attachment == Attachment::View
     }

@@ -36,8 +36,8 @@ pub struct Task {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_stop_requested: bool,
     /// True if the task was launched before its definition got the volumes of the project.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) predates_mounts: bool,
+    #[serde(rename = "predates_mounts", default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) lacks_mounts: bool,
     /// True if the task has exited with 0, and its instance needs no further task.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) has_completed: bool,

@@ -8,8 +8,8 @@ use mezzo_apps_volumes::Selector;
 use mezzo_apps_volumes::VolumeRefusal;
 use mezzo_toolkit::AgentProfile;
 
-use super::View;
 use super::selection;
+use super::{View, migration};
 use crate::error::OPERATION_VOLUMES_MAX;
 use crate::{Error, OperationError, VolumeId, VolumeRecord};
 
@@ -134,12 +134,9 @@ impl Data {
         check_availability(selector, view)?;
 
         self.check_owners()?;
-        // Its snapshots would no longer fit once the volumes have passed to the project.
-        if let Some(service) = self.apps().into_iter().find(|app| app.predates_mounts()) {
-            return Err(OperationError::NotCarriedOver(service.id.clone()).into());
-        }
+        migration::check_apps(&self.apps())?;
 
-        match selection::tasks(selector, view).into_iter().find(|user| user.task.predates_mounts) {
+        match selection::tasks(selector, view).into_iter().find(|user| user.task.lacks_mounts) {
             Some(user) => Err(OperationError::OldTask(user.id.app.clone()).into()),
             None => Ok(()),
         }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use mezzo_apps_model::backup::{Backup, FailedBackup};
 use mezzo_apps_model::{App, BackupPolicy, PathId, Timestamp};
-use mezzo_apps_volumes::{VolumeHistory, Volumes};
+use mezzo_apps_volumes::{Selector, VolumeHistory, Volumes};
 use mezzo_backups::Keep;
 
 use super::data::Data;
@@ -44,7 +44,7 @@ impl Schedules {
     pub fn update(&mut self, id: &PathId, app: Option<&App>) {
         let entry = app.and_then(|app| {
             let policy = app.mezzo.backup.clone()?;
-            Some((if app.is_resident() { id.clone() } else { app.volume_project() }, policy))
+            Some((Selector::owner_of(app), policy))
         });
         if self.policies.get(id) == entry.as_ref() {
             return;

@@ -461,7 +461,7 @@ impl Scheduler {
             crash_warning: workload
                 .and_then(|workload| workload.crash_warning(&self.round.journal)),
             image_warning: workload.and_then(Workload::image_warning),
-            predates_mounts: self.instances(id).any(|instance| instance.task.predates_mounts),
+            task_lacks_mounts: self.instances(id).any(|instance| instance.task.lacks_mounts),
             stayed: stay.cloned().map(|mut stay| {
                 // A migration that was running may have failed since.
                 stay.needs_attention |= workload.and_then(Workload::failed_deploy_run).is_some();

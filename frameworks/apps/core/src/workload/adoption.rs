@@ -8,6 +8,7 @@ use mezzo_types::{Resources, TaskId};
 
 use super::Workload;
 use super::launch::is_waiting;
+use super::migration::is_migrated_since;
 use super::replacements::Replacements;
 use super::slots::SlotKey;
 use super::target::{Mark, WorkloadKind, is_active};
@@ -89,13 +90,7 @@ impl Workload {
         let mut names = stray.statuses.keys().copied().filter_map(InstanceId::split_task);
         let holds_volumes = |found: &Location| !engine.volumes_in(&found.resources).is_empty();
         let has_defined_volumes = match (self.instance(id), volumes.left_by(id)) {
-            // The volumes have passed to the project since the backup.
-            _ if app.predates_mounts()
-                && app.is_resident()
-                && !stray.location.is_some_and(holds_volumes) =>
-            {
-                false
-            }
+            _ if is_migrated_since(app, stray.location.is_some_and(holds_volumes)) => false,
             (Some(instance), _) => instance.is_resident() == app.is_resident(),
             (None, Some(kept)) => kept.fits(app),
             (None, None) => !app.is_resident(),

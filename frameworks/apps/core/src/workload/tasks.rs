@@ -1,7 +1,6 @@
 //! A workload's reactions to its tasks and their agents, and to requests to start and stop tasks.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use mezzo_apps_model::VolumeKey;
 use mezzo_apps_volumes::{VolumeCreation, Volumes};
@@ -21,7 +20,6 @@ use super::{RunNews, Workload, resize, rollout, scale_order};
 use crate::cluster::Cluster;
 use crate::instance::{Phase, creation_after, message_of};
 use crate::last_restore::LastRestore;
-use crate::plan::CarriedService;
 use crate::round::Round;
 use crate::{Error, Event, Goal, Instance, InstanceId, Irreplaceable};
 
@@ -72,7 +70,7 @@ impl Workload {
 
         if creation_after(status.state()) == VolumeCreation::Used
             && !instance.task.stopping
-            && !instance.task.predates_mounts
+            && !instance.task.lacks_mounts
         {
             volumes.note_use(&instance.app, instance.index);
         }
@@ -496,38 +494,6 @@ impl Workload {
             self.instances.stop(&old.id, goal, Stop::Requested, round, cluster, volumes);
         }
         self.reset_failures(round);
-    }
-
-    /// Lets the releases and instances of a service from Mezzo 0.2 mount the volumes of the
-    /// project. The tasks keep running.
-    pub fn carry_over(
-        &mut self,
-        service: &CarriedService,
-        round: &mut Round,
-        cluster: &mut Cluster,
-        volumes: &mut Volumes,
-    ) {
-        for app in self.releases.launchable_mut() {
-            *app = Arc::new(app.carried_over(&service.successors));
-        }
-
-        let mut instances = Vec::from_iter(self.instances().cloned());
-        for instance in &mut instances {
-            self.instances.forget(&instance.id, round, cluster);
-            if instance.app.predates_mounts() {
-                instance.app = Arc::new(instance.app.carried_over(&service.successors));
-                instance.task.predates_mounts = instance.app.has_mounts();
-            }
-            if let Some(index) = service.indexes.get(&instance.id) {
-                instance.give_up_volumes(*index);
-            }
-        }
-
-        self.update_target(round, &mut cluster.peerings);
-        instances.retain(|instance| instance.goal == Goal::Running || !instance.is_idle());
-        for instance in instances {
-            self.instances.launch(instance, round, cluster, volumes);
-        }
     }
 
     pub(super) fn end_replacements(

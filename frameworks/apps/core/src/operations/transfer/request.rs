@@ -11,11 +11,10 @@ use super::TransferWork;
 use crate::operations::data::Data;
 use crate::operations::destination::check_count;
 use crate::operations::plan::PlannedOperation;
-use crate::operations::selection;
 use crate::operations::task_stop::TaskStop;
 use crate::operations::work::Work;
 use crate::operations::{Operations, View};
-use crate::workload::Workload;
+use crate::operations::{migration, selection};
 use crate::{Error, Instance, OperationError, TransferError, VolumeId};
 
 impl From<TransferError> for Error {
@@ -120,12 +119,7 @@ fn choose_index(
 
 /// Checks that the task would see the same files and owners as the users of the name.
 fn check_users(key: &VolumeKey, mounts: &[AppMount], view: View) -> Result<(), TransferError> {
-    for app in view.workloads.within(&key.project).map(Workload::app) {
-        let has_volume = app.persistent_volumes().any(|(name, _)| *name == key.name);
-        if has_volume && app.predates_mounts() && app.volume_project() == key.project {
-            return Err(TransferError::NotCarriedOver { key: key.clone(), app: app.id.clone() });
-        }
-    }
+    migration::check_name(key, view.workloads)?;
 
     match mounts.iter().find(|(app, _)| !app.has_user_namespace()) {
         Some((app, _)) => Err(TransferError::HostOwners { key: key.clone(), app: app.id.clone() }),
@@ -162,7 +156,7 @@ fn check_volume(work: &TransferWork, selector: &Selector, view: View) -> Result<
 fn check_interruption(key: &VolumeKey, writers: &[&Instance], view: View) -> Result<(), Error> {
     for Instance { app, task, .. } in writers {
         // The container of a task from Mezzo 0.2 has the files of its anonymous volumes.
-        if task.predates_mounts
+        if task.lacks_mounts
             && let Some(mount) = app.mounts().iter().find(|mount| mount.is_anonymous_in(&app.id))
         {
             let path = mount.path.clone();

@@ -1,6 +1,9 @@
 //! The services of Compose files as Mezzo 0.2 has stored them, with volumes that belong to their
 //! instances.
 //!
+//! They are migrated by the next plan that concerns them, and not when the records are loaded. Only
+//! the new file names their anonymous volumes, and says whether each replica has its own volume.
+//!
 //! Such a service has no backups, restores, moves, imports or exports until its volumes have passed
 //! to the project. Backups, restores and moves also wait until its last task of 0.2 is replaced. An
 //! export does not stop such a task if it has anonymous volumes, because their files would be lost.
@@ -83,6 +86,16 @@ impl App {
     pub fn keeps_tasks_of(&self, old: &App) -> bool {
         self.same_release(old)
             || (old.predates_mounts() && self.same_release(&old.carried_over(self.mounts())))
+    }
+
+    /// Returns the definition without the differences from `new` that only the migration causes.
+    pub(crate) fn migrated_for(&self, new: &App) -> App {
+        if new.predates_mounts() { self.clone() } else { self.carried_over(new.mounts()) }
+    }
+
+    /// Returns whether replacing this definition with `new` passes its volumes to the project.
+    pub(crate) fn is_migrated_by(&self, new: &App) -> bool {
+        self.predates_mounts() && !new.predates_mounts() && !new.is_resident()
     }
 
     /// Converts an entry that mounts the directory `_data` of a persistent volume.
