@@ -474,6 +474,13 @@ impl Volumes {
         }
     }
 
+    /// Notes that the volumes of an instance may be newer than those that keep its index.
+    pub fn distrust_resources(&mut self, instance: &InstanceId) {
+        for id in self.ids_of(instance) {
+            self.doubt(&id);
+        }
+    }
+
     /// Notes that no user has returned from an instance's volumes to those that they have replaced.
     pub fn trust(&mut self, instance: &InstanceId) {
         let Some(own) = self.of_instance(instance) else { return };

@@ -11,6 +11,7 @@ use mezzo_apps_volumes::Volumes;
 use mezzo_backups::SnapshotId;
 use mezzo_instances::TaskRelation;
 use mezzo_proto::v1::TaskStatus;
+use mezzo_toolkit::Mismatch;
 use mezzo_types::{AgentId, Now, TaskId};
 use serde::{Deserialize, Serialize};
 
@@ -18,7 +19,7 @@ use super::step_run::{StepResult, StepRun, StepVerdict};
 use super::storages::Storages;
 use super::wait::{AGENT_LIMIT, OperationWait};
 use super::work::Work;
-use super::{Parts, View};
+use super::{Parts, View, selection};
 use crate::chronicle::operations as chronicle;
 use crate::encoding::encode;
 use crate::offer::Offer;
@@ -410,6 +411,10 @@ impl RunningOperation {
         else {
             return;
         };
+
+        if spec.volumes().any(|id| selection::may_have_former_writer(id, offer, parts.view())) {
+            return step.reject(offer, Mismatch::Policy("an earlier task still has the volumes"));
+        }
 
         let id = TaskId::from(format!("{TASK_PREFIX}{}.{}", self.id, self.launches + 1));
         let name = format!("{} ({})", self.work.kind(), self.set.owner);

@@ -8,9 +8,10 @@ use mezzo_apps_volumes::{Selector, VolumeCreation};
 use mezzo_toolkit::Placement;
 
 use super::View;
-use crate::Instance;
+use crate::offer::Offer;
 use crate::sets::Placements;
 use crate::workload::Workload;
+use crate::{Instance, VolumeId};
 
 /// Returns the sets that the app `id` uses, or all sets in the group `id`.
 pub(super) fn within(id: &PathId, view: View) -> Vec<Selector> {
@@ -109,4 +110,12 @@ pub(super) fn placements(selector: &Selector, view: View) -> Placements {
         }
     }
     Placements::from([(owner.clone(), placement)])
+}
+
+/// Returns whether a task that its instance has given up may still write to a volume. No offer has
+/// a resource while a task holds it.
+pub(super) fn may_have_former_writer(id: &VolumeId, offer: &Offer, view: View) -> bool {
+    let current = view.volumes.get(id).filter(|volume| volume.is_current());
+    let holder = current.and_then(|volume| view.workloads.instance(&volume.reservation()?));
+    holder.is_some_and(Instance::is_idle) && !offer.has_volume(id)
 }

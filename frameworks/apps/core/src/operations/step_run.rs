@@ -146,6 +146,10 @@ impl StepRun {
         true
     }
 
+    pub fn reject(&mut self, offer: &Offer, mismatch: Mismatch) {
+        self.rejections.record(offer.agent(), vec![mismatch]);
+    }
+
     /// A step with volumes has no other agent, so only a refusal of that agent keeps it away.
     fn check_agent(&self, offer: &Offer, engine: &InstanceEngine) -> Option<Mismatch> {
         if self.site.is_some() {

@@ -108,6 +108,10 @@ impl TaskSpec {
         }
     }
 
+    pub fn volumes(&self) -> impl Iterator<Item = &VolumeId> {
+        self.mounts.iter().map(|mount| &mount.id)
+    }
+
     pub fn is_idle(&self) -> bool {
         self.step.is_none()
     }

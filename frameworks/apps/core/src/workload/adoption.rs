@@ -329,6 +329,9 @@ impl Workload {
         let mut competitors = self.instances.slot((None, instance.index)).to_vec();
         competitors.retain(|other| other.id != *id && other.goal <= Goal::Stopped);
         if instance.is_idle() && !competitors.iter().all(Instance::is_idle) {
+            if !competitors.iter().any(is_running) {
+                volumes.distrust_resources(id);
+            }
             self.instances.stop(id, Goal::Kept, Stop::Retire, round, cluster, volumes);
             return;
         }
@@ -336,31 +339,21 @@ impl Workload {
         for competitor in competitors {
             // The volumes of an instance from the backup were wiped or replaced before a newer
             // instance got its index. Replaced volumes still exist.
-            if competitor.is_idle()
+            let goal = if competitor.is_idle()
                 && !competitor.is_foreign
                 && cluster.may_lack(&competitor.id)
                 && let Some(old) = volumes.of_instance(&competitor.id)
                 && let Ok(grant) = cluster.grants(volumes).for_retirement(&old)
             {
                 volumes.replace(grant, None);
-                self.instances.stop(
-                    &competitor.id,
-                    Goal::Replaced,
-                    Stop::Retire,
-                    round,
-                    cluster,
-                    volumes,
-                );
+                Goal::Replaced
             } else {
-                self.instances.stop(
-                    &competitor.id,
-                    Goal::Kept,
-                    Stop::Retire,
-                    round,
-                    cluster,
-                    volumes,
-                );
-            }
+                if !is_running(&instance) {
+                    volumes.distrust_resources(&competitor.id);
+                }
+                Goal::Kept
+            };
+            self.instances.stop(&competitor.id, goal, Stop::Retire, round, cluster, volumes);
         }
     }
 

@@ -5,6 +5,7 @@ use mezzo_apps_model::api::VolumeState::{self, Contested, Kept, Used};
 use mezzo_apps_model::backup::{OperationPhase, StartMove};
 use mezzo_apps_model::{COMPOSE_SERVICE_LABEL, Definitions};
 use mezzo_backups::{ErrorKind, Repository};
+use mezzo_proto::v1::TaskState;
 use serde_json::json;
 
 use crate::images::with_image;
@@ -75,7 +76,7 @@ fn stopped_app_moves_and_never_inherits_its_old_volume() {
 }
 
 #[test]
-fn update_during_the_standstill_starts_no_task_on_the_old_volume() {
+fn update_during_the_stop_starts_no_task_on_the_old_volume() {
     let mut world = database();
     let operation = start(&mut world, move_db());
 
@@ -338,4 +339,43 @@ fn returning_app_waits_for_a_choice_that_the_backup_of_the_masters_lacks() {
     world.run(60.0);
 
     assert_waits_for_choice(&mut world);
+}
+
+#[test]
+fn refused_adoption_does_not_end_the_doubt_about_the_volumes() {
+    let mut world = database();
+    let (original, _) = world.volumes(DB).remove(0);
+    let backup = world.records.clone();
+    succeed(&mut world, move_db());
+    let moved = world.ids(DB).remove(0);
+
+    world.cluster.set_unreachable(original, true);
+    world.restore(&backup);
+    world.run(60.0);
+    assert!(world.execute(Command::Adopt(id(DB))).is_err());
+    world.cluster.report(&moved, TaskState::TaskGone);
+    world.run(5.0);
+    adopt(&mut world);
+    world.cluster.set_unreachable(original, false);
+    world.run(600.0);
+
+    assert_waits_for_choice(&mut world);
+}
+
+#[test]
+fn move_waits_for_the_end_of_a_task_that_was_given_up() {
+    let mut world = database();
+    let (agent, _) = world.volumes(DB).remove(0);
+    let task = world.ids(DB).remove(0);
+    world.cluster.set_unreachable(agent, true);
+    world.run(5.0);
+    world.kill(&task, false).unwrap();
+    let id = start(&mut world, move_db());
+
+    world.cluster.set_unreachable(agent, false);
+    world.cluster.delay_exit(&task, 40_000);
+    world.run(30.0);
+    assert!(!operation(&world, &id).phase.has_ended());
+
+    assert_eq!(finish(&mut world, &id).phase, OperationPhase::Succeeded);
 }
