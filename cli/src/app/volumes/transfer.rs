@@ -2,6 +2,7 @@
 
 use std::io::{self, Read, Write};
 use std::pin::pin;
+use std::time::{Duration, Instant};
 
 use hyper::Method;
 use mezzo_apps_model::PathId;
@@ -20,6 +21,9 @@ use crate::app::client::Client;
 use crate::app::progress;
 use crate::output::failure::{Failure, note};
 use crate::task::session::archive::{Pipe, command, exchange};
+
+/// Time for which a transfer prepares without naming what it waits for.
+const USUAL_WAIT: Duration = Duration::from_secs(5);
 
 const TAR: [&str; 4] = ["/bin/tar", "--file=-", "--numeric-owner", "--directory"];
 const CREATE: [&str; 2] = ["--create", "."];
@@ -132,12 +136,20 @@ impl<'a> Transfer<'a> {
     /// Waits until the client may copy, and connects to the task's agent.
     async fn connect(&self) -> Result<Mounted, Failure> {
         let mut is_announced = false;
+        let began_at = Instant::now();
+        let mut shown_wait = None;
         let operation = progress::watch(self.client, async |client| {
             let operation: Operation = client.get(&operations::path(&self.id)).await?;
             if !operation.stopped.is_empty() && !is_announced {
                 let apps = Vec::from_iter(operation.stopped.iter().map(PathId::as_str));
                 note(&format!("stopping {} until the {} ends", apps.join(", "), self.kind));
                 is_announced = true;
+            }
+            if began_at.elapsed() >= USUAL_WAIT
+                && let Some(wait) = &operation.waiting
+                && shown_wait.replace(wait.clone()).as_ref() != Some(wait)
+            {
+                note(wait);
             }
             Ok((operation.copy.is_some() || operation.phase.has_ended()).then_some(operation))
         })

@@ -70,6 +70,7 @@ use crate::reservation_id::InstanceEngine;
 use crate::round::Round;
 use crate::store::{Snapshot, Store, Table};
 use crate::timers::Timer;
+use crate::wakeups::Wakeups;
 use crate::{Error, OperationError, StopAnswer, StopCheck};
 
 /// Time for which clients can read the result of an operation.
@@ -235,6 +236,15 @@ impl Operations {
 
         let owners = id.parent().into_iter().chain([id.clone()]);
         self.changed.extend(owners.filter(|owner| self.active.contains(owner)));
+    }
+
+    /// Takes note of a change of a project's volumes, for which a step may have declined offers.
+    pub fn note_volumes(&mut self, project: &PathId, wakeups: &mut Wakeups) {
+        let operations = self.by_owner.get(project).into_iter().flatten();
+        for operation in operations.filter(|operation| operation.is_active()) {
+            wakeups.add_role(&operation.set().role);
+            self.changed.insert(project.clone());
+        }
     }
 
     /// Reacts to a change in the agents' conditions.

@@ -431,6 +431,7 @@ impl Scheduler {
         let Scheduler { sets, workloads, round, cluster, volumes, .. } = self;
         let VolumeWakeups { projects, mut apps, roles } = volumes.take_wakeups();
         for project in projects {
+            self.operations.note_volumes(&project, &mut round.wakeups);
             apps.extend(sets.note_volumes(project).cloned());
         }
 

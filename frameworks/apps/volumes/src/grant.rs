@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use mezzo_apps_model::{App, InstanceId, PathId, Timestamp};
+use mezzo_apps_model::{App, InstanceId, PathId, Timestamp, VolumeKey};
 use mezzo_instances::Holds;
 use mezzo_instances::deliberate_bug::{Bug, is_on};
 use mezzo_toolkit::AgentProfile;
@@ -175,26 +175,37 @@ impl<'a> Grants<'a> {
         Ok(Grant { of: Copying { selector: selector.clone() } })
     }
 
-    /// Asks for the start of an operation, which also needs volumes that exist, and that no client
-    /// is reading or filling.
+    /// Asks for the start of an operation, which also needs volumes that no client is reading or
+    /// filling.
     pub fn for_new_copy(self, selector: &Selector) -> Result<Grant<Copying>, VolumeRefusal> {
         let grant = self.for_copy(selector)?;
         for key in &selector.keys {
-            if let Some(kind) = self.volumes.locks().holder(selector.attachment, key)
-                && kind.is_transfer()
-            {
-                return Err(VolumeRefusal::Locked { key: key.clone(), kind });
+            self.check_transfers(selector.attachment, key)?;
+        }
+        Ok(grant)
+    }
+
+    fn check_transfers(self, attachment: Attachment, key: &VolumeKey) -> Result<(), VolumeRefusal> {
+        match self.volumes.locks().holder(attachment, key) {
+            Some(kind) if kind.is_transfer() => {
+                Err(VolumeRefusal::Locked { key: key.clone(), kind })
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Fails if a selected volume may not exist yet, or may still have a task that was given up.
+    pub fn check_readable(self, selector: &Selector) -> Result<(), VolumeRefusal> {
+        for volume in self.volumes.selected(selector) {
+            if volume.is_unconfirmed() {
+                let host = volume.agent.name().to_owned();
+                return Err(VolumeRefusal::Unconfirmed { key: volume.key.clone(), host });
+            }
+            if volume.awaits_inventory() {
+                return Err(VolumeRefusal::Inventory);
             }
         }
-
-        let mut current = self.volumes.selected(selector);
-        match current.find(|volume| volume.is_unconfirmed() || volume.awaits_inventory()) {
-            Some(volume) => Err(VolumeRefusal::Unconfirmed {
-                key: volume.key.clone(),
-                host: volume.agent.name().to_owned(),
-            }),
-            None => Ok(grant),
-        }
+        Ok(())
     }
 
     /// Asks to give the selected names to the volumes that an operation has filled.
@@ -295,6 +306,9 @@ impl<'a> Grants<'a> {
     ) -> Result<Grant<Deleting>, VolumeRefusal> {
         let volume = self.existing(id)?;
         self.check_holds(volume.attachment, &volume.key.project, leaving)?;
+        if volume.is_current() {
+            self.check_transfers(volume.attachment, &volume.key)?;
+        }
 
         let user = if volume.is_view() {
             users(volume).into_iter().find(|user| !leaving.contains(user))

@@ -86,7 +86,11 @@ fn add_instances(records: &mut Records, volumes: &mut Joined) {
 
         let version = instance["version"].as_str().unwrap_or_default();
         let version = records.get(&format!("version:{}@{version}", id.app));
-        let version: Option<Value> = version.and_then(|bytes| serde_json::from_slice(bytes).ok());
+        // Without its definition, the instance holds its app, and its agent shows the volumes.
+        let Some(version) = version.and_then(|bytes| serde_json::from_slice::<Value>(bytes).ok())
+        else {
+            continue;
+        };
         let phase = match instance["goal"].as_str() {
             Some("Decommissioned") => "Deleted",
             Some(same @ ("Kept" | "Replaced")) => same,
@@ -94,7 +98,7 @@ fn add_instances(records: &mut Records, volumes: &mut Joined) {
         };
 
         let shared = json!({
-            "role": version.as_ref().and_then(|version| version[2]["role"].as_str()).unwrap_or("*"),
+            "role": version[2]["role"].as_str().unwrap_or("*"),
             "agent": instance["agent"],
             "phase": phase,
             "creation": creation(&instance["volume_state"]),

@@ -167,7 +167,9 @@ pub(super) fn check_agent_of(
 
 /// Fails unless an operation may begin with the volumes, and their set has no contested volume.
 pub(super) fn check_availability(selector: &Selector, view: View) -> Result<(), Error> {
-    drop(view.cluster.grants(view.volumes).for_new_copy(selector)?);
+    let grants = view.cluster.grants(view.volumes);
+    drop(grants.for_new_copy(selector)?);
+    grants.check_readable(selector)?;
     Ok(check_certainty(selector, view)?)
 }
 

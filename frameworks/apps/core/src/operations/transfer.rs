@@ -113,7 +113,10 @@ impl TransferWork {
     pub fn task_spec(&self, cluster: &Cluster, volumes: &Volumes) -> Option<TaskSpec> {
         let id = match self.direction {
             Direction::Import => self.new_volume(volumes)?,
-            Direction::Export => self.current.clone()?.0,
+            Direction::Export => {
+                cluster.grants(volumes).check_readable(&self.selector()).ok()?;
+                self.current.clone()?.0
+            }
         };
         let grant = cluster.grants(volumes).for_copy(&self.selector()).ok()?;
         let is_fixed = self.fixed_mb.is_some();
@@ -144,6 +147,8 @@ impl TransferWork {
                 return Ok(destination.wait(&data, &parts.cluster.rooms, parts.volumes));
             }
             self.new_volume(parts.volumes).ok_or(OperationError::Changed)?;
+        } else if let Err(wait) = parts.cluster.grants(parts.volumes).check_readable(&selector) {
+            return Ok(Some(OperationWait::Volume(wait)));
         }
         if !has_task {
             return Ok(None);

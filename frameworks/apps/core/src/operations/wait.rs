@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use mezzo_apps_model::PathId;
 use mezzo_apps_model::api::RunCommand;
+use mezzo_apps_volumes::VolumeRefusal;
 use mezzo_toolkit::{AgentProfile, Mismatch};
 
 use crate::Config;
@@ -22,6 +23,8 @@ pub(super) enum OperationWait {
     Place(String),
     #[error("{host} has not reserved the new volumes and the room for their apps: {cause}")]
     Reservation { host: String, cause: String },
+    #[error(transparent)]
+    Volume(VolumeRefusal),
     #[error("the task of the next step cannot start: {0}")]
     Offer(String),
     #[error("{0} has not started the task of the step yet")]
@@ -86,6 +89,7 @@ impl OperationWait {
             }
             OperationWait::Stop { grace, .. } => Some(AGENT_LIMIT.saturating_add(*grace)),
             OperationWait::Reservation { .. }
+            | OperationWait::Volume(_)
             | OperationWait::Offer(_)
             | OperationWait::Result(_)
             | OperationWait::Silent(_)

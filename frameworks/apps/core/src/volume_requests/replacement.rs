@@ -5,7 +5,6 @@
 
 use mezzo_apps_model::{App, PathId};
 use mezzo_apps_volumes::{Grant, Replacing, Selector, Volumes};
-use mezzo_toolkit::OwnedVolume;
 
 use super::stop_users;
 use crate::cluster::Cluster;
@@ -45,6 +44,7 @@ impl Replacement {
             return Ok(Replacement::of_instance(
                 grant,
                 workload.replaceable(index).map_err(refusal)?,
+                volumes,
             ));
         };
 
@@ -62,8 +62,8 @@ impl Replacement {
         Ok(replacement)
     }
 
-    fn of_instance(grant: Grant<Replacing>, instance: &Instance) -> Replacement {
-        let Instance { index, agent, disks, .. } = instance;
+    fn of_instance(grant: Grant<Replacing>, instance: &Instance, volumes: &Volumes) -> Replacement {
+        let Instance { index, agent, .. } = instance;
         let app = &instance.id.app;
         let host = agent.name();
 
@@ -77,10 +77,11 @@ impl Replacement {
             ));
         }
 
-        let losses = disks.iter().map(|OwnedVolume { name, size_mb, .. }| {
+        let losses = grant.losers().iter().filter_map(|id| volumes.get(id)).map(|old| {
+            let (name, host, size_mb) = (&old.key().name, old.agent().name(), old.size_mb());
             format!("{app} loses the data in its volume '{name}' on {host} ({size_mb} MiB)")
         });
-        Replacement { grant, instance: Some(instance.clone()), effects, losses: losses.collect() }
+        Replacement { losses: losses.collect(), grant, instance: Some(instance.clone()), effects }
     }
 
     fn of_set(grant: Grant<Replacing>, set: &VolumeSet, volumes: &Volumes) -> Replacement {

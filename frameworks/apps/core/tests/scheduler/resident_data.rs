@@ -379,3 +379,15 @@ fn move_waits_for_the_end_of_a_task_that_was_given_up() {
 
     assert_eq!(finish(&mut world, &id).phase, OperationPhase::Succeeded);
 }
+
+#[test]
+fn replacement_names_each_contested_volume_that_it_gives_up() {
+    let mut world = database();
+    let backup = world.records.clone();
+    succeed(&mut world, move_db());
+    restore_without_task(&mut world, &backup);
+    adopt(&mut world);
+
+    let harms = world.scheduler.harms_of(&Command::Replace { app: id(DB), index: 0 });
+    assert_eq!(harms.unwrap().len(), 2);
+}

@@ -1,6 +1,8 @@
 //! Imports and exports of a project's volumes.
 
-use mezzo_apps_core::{Change, Command, Error, OperationError, OperationRequest, TransferError};
+use mezzo_apps_core::{
+    Change, Command, Error, OperationError, OperationRequest, TransferError, VolumeId,
+};
 use mezzo_apps_model::api::VolumeState::{Contested, Kept, Replaced, Used};
 use mezzo_apps_model::api::{DeploymentState, RunCommand};
 use mezzo_apps_model::backup::Direction::{self, Export, Import};
@@ -9,6 +11,7 @@ use mezzo_proto::v1::TaskState;
 use mezzo_tests_scripted_master::Task;
 use serde_json::{Value, json};
 
+use crate::cluster::ROLE;
 use crate::operations::{
     self, add_storage, await_failure, back_up, latest_snapshot, operation, run_until,
     run_until_step, succeed,
@@ -342,4 +345,62 @@ fn job_of_a_transfer_from_release_0_3_loses_its_volume() {
 
     assert!(world.scheduler.unreadable_records().is_empty());
     assert!(!world.scheduler.catalog().app(&job).unwrap().has_mounts());
+}
+
+fn volume_ids(world: &World) -> Vec<VolumeId> {
+    world.scheduler.volumes(&id("/")).iter().map(|volume| volume.id.parse().unwrap()).collect()
+}
+
+#[test]
+fn volume_is_not_deleted_during_its_export() {
+    let mut world = World::new(2);
+    let import = start(&mut world, Import, stopping());
+    finish(&mut world, &import).unwrap();
+    let export = start(&mut world, Export, stopping());
+
+    assert!(world.execute(Command::DeleteVolumes(volume_ids(&world))).is_err());
+    finish(&mut world, &export).unwrap();
+}
+
+#[test]
+fn export_can_follow_a_choice_at_once() {
+    let mut world = World::new(2);
+    let mut first = Vec::new();
+    for _ in 0..2 {
+        first = volume_ids(&world);
+        let import = start(&mut world, Import, stopping());
+        finish(&mut world, &import).unwrap();
+    }
+    world.disks.choose(first[0].as_str());
+    world.keep(first.clone()).unwrap();
+
+    let export = start(&mut world, Export, stopping());
+    assert_eq!(task(&world, &export).views[0].volume, first[0].as_str());
+    finish(&mut world, &export).unwrap();
+}
+
+#[test]
+fn import_can_follow_a_replacement_at_once() {
+    let mut world = shop();
+    world.checker.killed.push("shop_".to_owned());
+    world.execute(Command::Replace { app: id(DB), index: 0 }).unwrap();
+    run_until(&mut world, |world| volume_ids(world).len() == 2);
+
+    let import = start(&mut world, Import, stopping());
+    let filled = views(&world, &import);
+    finish(&mut world, &import).unwrap();
+    assert_eq!(world.views(DB), filled);
+}
+
+#[test]
+fn volume_of_a_further_replica_gets_the_role_of_the_other_replicas() {
+    let mut world = World::new(2);
+    for (index, role) in [(0, None), (1, Some("other".to_owned()))] {
+        let import =
+            start(&mut world, Import, StartTransfer { index: Some(index), role, ..stopping() });
+        finish(&mut world, &import).unwrap();
+    }
+
+    let roles = world.scheduler.volumes(&id("/shop")).into_iter().map(|volume| volume.role);
+    assert_eq!(Vec::from_iter(roles), [ROLE; 2]);
 }

@@ -41,7 +41,12 @@ pub(in crate::operations) fn plan_transfer(
     let (role, fixed_mb) = match (current, mounts.first()) {
         (Some(volume), _) => (volume.role(), volume.fixed_mb()),
         (None, Some((app, mount))) => (app.role.as_str(), mount.size),
-        (None, None) => (role.as_deref().unwrap_or(&view.round.config.default_role), None),
+        (None, None) => {
+            // The replicas' volumes of one name share their role.
+            let mut named = view.volumes.of_project(&key.project).filter(|own| own.claims_name());
+            let sibling = named.find(|own| own.key().name == key.name).map(|own| own.role());
+            (sibling.or(role.as_deref()).unwrap_or(&view.round.config.default_role), None)
+        }
     };
     validate_role(role).map_err(OperationError::from)?;
     let work = TransferWork {
