@@ -249,7 +249,14 @@ async fn remove(client: &Client, arguments: RemoveArguments) -> Result<(), Failu
     let RemoveArguments { owner, volumes: names, force, dry_run } = arguments;
     let mut id = owner.resolve(&client.global)?;
     // The app of kept volumes may no longer exist.
-    let mut volumes = if names.is_empty() { of_app(client, &id).await? } else { Vec::new() };
+    let mut volumes = of_app(client, &id).await?;
+    if volumes.iter().any(|volume| names.contains(&volume.short_id)) {
+        return Err(Failure::new(format!("the kept volumes of {id} are only deleted together"))
+            .hint("leave out the ID"));
+    }
+    if !names.is_empty() {
+        volumes.clear();
+    }
     if let Some(held) = holds::find(client, &id).await {
         return Err(Failure::new(format!("{id} is {}", held.reason)));
     }

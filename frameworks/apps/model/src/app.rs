@@ -266,7 +266,8 @@ impl App {
     }
 
     /// Returns the settings of the container that the agent must allow. Marathon's definitions and
-    /// services that have not been [migrated](Self::carried_over) are placed without regard to them.
+    /// services that have not been [migrated](Self::carried_over) are placed without regard to
+    /// them.
     pub fn container_needs(&self) -> Vec<mezzo_types::ContainerNeed> {
         let is_service =
             self.labels.contains_key(COMPOSE_SERVICE_LABEL) && self.mezzo.image_volumes.is_some();

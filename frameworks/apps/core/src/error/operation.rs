@@ -151,7 +151,7 @@ pub enum OperationError {
          that instance, and try again"
     )]
     EarlierFailure(String),
-    #[error("a user has cancelled the operation")]
+    #[error("a user has cancelled the operation, or its client has given up")]
     Cancelled,
 }
 
@@ -178,6 +178,11 @@ pub enum TransferError {
          file, which passes the volume to the project"
     )]
     NotCarriedOver { key: VolumeKey, app: PathId },
+    #[error(
+        "{name} is a persistent volume of {app}, and only the volumes of a project can be imported \
+         or exported; use `mezzo app backup {app}`, or run tar with `mezzo exec {app}`"
+    )]
+    Persistent { name: String, app: PathId },
     #[error(
         "the export must stop {app}, whose task is from Mezzo 0.2 and has the only copy of the \
          files in {path}; run tar with `mezzo app exec {app}` instead, or give up these files \

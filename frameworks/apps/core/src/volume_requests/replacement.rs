@@ -78,7 +78,9 @@ impl Replacement {
         }
 
         let losses = grant.losers().iter().filter_map(|id| volumes.get(id)).map(|old| {
-            let (name, host, size_mb) = (&old.key().name, old.agent().name(), old.size_mb());
+            let name = &old.key().name;
+            let host = old.agent().name();
+            let size_mb = old.size_mb();
             format!("{app} loses the data in its volume '{name}' on {host} ({size_mb} MiB)")
         });
         Replacement { losses: losses.collect(), grant, instance: Some(instance.clone()), effects }

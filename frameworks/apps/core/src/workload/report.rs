@@ -394,7 +394,12 @@ impl Workload {
         let instances = counted(need.count.max(1), "instance");
 
         // No offer is to blame while new volumes wait for the end of a task.
-        if self.kind() == WorkloadKind::Resident && self.instances.count(Mark::Keeping) > 0 {
+        let awaits_writer = need.app.has_mounts()
+            && self.due_slots(&need.app).next().is_none()
+            && self.instances().any(|old| old.task.stopping && !old.is_idle());
+        if awaits_writer
+            || (self.kind() == WorkloadKind::Resident && self.instances.count(Mark::Keeping) > 0)
+        {
             let stopping = || format!("{instances} will start when the old tasks have ended");
             return Some(self.unconfirmed_stop_phrase().unwrap_or_else(stopping));
         }

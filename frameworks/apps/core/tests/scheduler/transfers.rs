@@ -404,3 +404,24 @@ fn volume_of_a_further_replica_gets_the_role_of_the_other_replicas() {
     let roles = world.scheduler.volumes(&id("/shop")).into_iter().map(|volume| volume.role);
     assert_eq!(Vec::from_iter(roles), [ROLE; 2]);
 }
+
+#[test]
+fn import_does_not_fill_a_namesake_of_a_persistent_volume() {
+    let mut world = crate::resident_data::database();
+    for direction in [Import, Export] {
+        let error = refusal(&mut world, direction, stopping());
+        assert!(matches!(error, TransferError::Persistent { .. }), "{error}");
+    }
+}
+
+#[test]
+fn replaced_instance_is_said_to_wait_for_its_old_task() {
+    let mut world = World::running(2, &[user(DB, 1, json!({}))]);
+    world.checker.killed.push("shop_".to_owned());
+    let task = world.ids(DB).remove(0);
+    world.execute(Command::Replace { app: id(DB), index: 0 }).unwrap();
+    world.cluster.delay_exit(&task, 20_000);
+    world.run(10.0);
+
+    assert!(!world.explain(DB).contains("no agent has offered"), "{}", world.explain(DB));
+}

@@ -126,6 +126,17 @@ fn choose_index(
 fn check_users(key: &VolumeKey, mounts: &[AppMount], view: View) -> Result<(), TransferError> {
     migration::check_name(key, view.workloads)?;
 
+    // An import would fill a new volume beside the volume that the user means.
+    if mounts.is_empty() && view.volumes.current(key).is_none() {
+        let name = key.name.trim_start_matches('/');
+        let apps = view.workloads.within(&key.project).map(|workload| workload.app());
+        let mut members = apps.filter(|app| app.volume_project() == key.project);
+        if let Some(app) = members.find(|app| app.persistent_volumes().any(|(own, _)| own == name))
+        {
+            return Err(TransferError::Persistent { name: name.to_owned(), app: app.id.clone() });
+        }
+    }
+
     match mounts.iter().find(|(app, _)| !app.has_user_namespace()) {
         Some((app, _)) => Err(TransferError::HostOwners { key: key.clone(), app: app.id.clone() }),
         None => Ok(()),
