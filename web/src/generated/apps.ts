@@ -210,9 +210,10 @@ export type Check = {
 };
 
 export type ClientCopy = {
-  source: StepTask;
-  target: StepTask;
+  source: StepTask | null;
+  target: StepTask | null;
   paths: Array<string>;
+  fixedMb: number | null;
 };
 
 export type CommandLine = { "shell": string } | { "argv": Array<string> };
@@ -296,8 +297,6 @@ export type Detail = {
   path: string;
   errors: Array<string>;
 };
-
-export type Direction = "import" | "export";
 
 export type DiskType = "root" | "path" | "mount";
 
@@ -562,7 +561,6 @@ export type OnFailure = "rollback" | "rollback-with-data" | "pause";
 export type OneOff = {
   detach: boolean;
   stdin: boolean;
-  transfer?: Transfer;
 };
 
 export type Operation = {
@@ -579,10 +577,11 @@ export type Operation = {
   copy: ClientCopy | null;
   error: string | null;
   backup: Backup | null;
+  stopped: Array<PathId>;
   downtime: Seconds | null;
 };
 
-export type OperationKind = "check" | "inspect" | "forget" | "backup" | "restore" | "move";
+export type OperationKind = "check" | "inspect" | "forget" | "backup" | "restore" | "move" | "import" | "export";
 
 export type Outcome = "running" | "succeeded" | "returned" | "partly returned" | "failed" | "replaced";
 
@@ -1002,11 +1001,6 @@ export type TrafficSample = {
   errors: number;
   meanMs: number | null;
   p95Ms: number | null;
-};
-
-export type Transfer = {
-  direction: Direction;
-  index: number | null;
 };
 
 export type UnreachableStrategy = "disabled" | { inactiveAfterSeconds: number, expungeAfterSeconds: number };
