@@ -142,7 +142,7 @@ impl VolumeTable {
         })
     }
 
-    /// Returns the [alternatives](Self::alternatives) that claim the name of `volume`.
+    /// Returns the volumes that claim the name of `volume`, and could take its place.
     pub fn claimants<'a>(
         &'a self,
         volume: &'a VolumeRecord,
