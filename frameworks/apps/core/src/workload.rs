@@ -17,6 +17,7 @@ mod instances;
 mod launch;
 mod launch_checks;
 mod migration;
+mod need;
 mod places;
 mod pulls;
 mod quota;
@@ -42,15 +43,13 @@ mod watched_tasks;
 use std::sync::Arc;
 use std::time::Duration;
 
-use gang::attempt;
 use mezzo_apps_model::api::{RunCommand, RunState};
 use mezzo_apps_model::routing::{Counts, Sample};
-use mezzo_apps_model::{App, Job, OneOff, PathId, Promote, Timestamp};
+use mezzo_apps_model::{App, OneOff, PathId, Promote, Timestamp};
 use mezzo_apps_volumes::Volumes;
 use mezzo_instances::Stop;
 use mezzo_proto::v1::TaskState;
 use mezzo_toolkit::Placement;
-use mezzo_types::Now;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use crashes::last_failure;
@@ -59,7 +58,7 @@ pub(crate) use demands::{PLACE_DEMANDS_MAX, may_preempt_anywhere};
 use failed_starts::FailedStarts;
 pub use failures::Failure;
 use failures::Failures;
-use gang::attempt::{GangAttempt, Sequel};
+use gang::attempt::GangAttempt;
 use gang::wait::GangWait;
 pub(crate) use inputs::{AppInputs, CompletionInputs};
 use instances::Instances;
@@ -668,73 +667,6 @@ impl Workload {
         self.awaited_writer = self.find_awaited_writer(&cluster.writers);
         self.forget_past_limits();
         self.time_stand_ins(round);
-    }
-
-    /// Returns whether a gang's first active run waits only for the end of an attempt's last tasks.
-    /// A task may never end, so this holds only for a short time.
-    pub fn awaits_teardown(&self, now: Now) -> bool {
-        if self.gang_wait.is_teardown_late(now) {
-            return false;
-        }
-
-        let runs = &self.record.runs;
-        let attempt = self.record.attempt.as_ref().zip(self.app().mezzo.job.as_ref());
-        attempt.is_some_and(|(attempt, job)| {
-            !attempt.is_whole(runs, &self.instances) && !attempt.fails_run(job, runs)
-        })
-    }
-
-    /// Stops all ranks if any rank is missing, whatever the cause, and counts the attempt when
-    /// their tasks have ended.
-    fn advance_gang(
-        &mut self,
-        job: &Job,
-        round: &mut Round,
-        cluster: &mut Cluster,
-        volumes: &mut Volumes,
-    ) {
-        for id in attempt::lost_ranks(&self.instances) {
-            self.give_up(&id, round, cluster, volumes);
-        }
-
-        let runs = &self.record.runs;
-        if self.releases.unbind_run(|number| runs.active(number).is_some_and(|run| run.attempt > 0))
-        {
-            self.save(&mut round.store);
-        }
-
-        let is_whole = match &self.record.attempt {
-            Some(attempt) => attempt.is_whole(&self.record.runs, &self.instances),
-            // The record of the attempt was unreadable.
-            None => self.instances().all(attempt::is_live),
-        };
-        if is_whole {
-            return;
-        }
-
-        attempt::stop_ranks(&mut self.instances, round, cluster, volumes);
-        if self.instances().next().is_some() {
-            self.gang_wait.note_teardown(&self.instances.target().app.id, round);
-        } else if let Some(attempt) = self.record.attempt.take() {
-            let sequel = attempt.conclude(
-                job,
-                &mut self.record.runs,
-                &mut self.instances,
-                round,
-                cluster,
-                volumes,
-            );
-            let app = &self.instances.target().app;
-            match sequel {
-                Sequel::Nothing => {
-                    self.releases.unbind_run(|_| false);
-                    self.gang_wait = GangWait::default();
-                }
-                Sequel::Retry => self.gang_wait.pause_after_failure(app, round),
-                Sequel::Restart => self.gang_wait.pause_briefly(&app.id, round),
-            }
-            self.save(&mut round.store);
-        }
     }
 
     /// Keeps the command of `mezzo app run` from being repeated, and schedules the job's removal.
