@@ -59,6 +59,7 @@ mod rocksdb;
 mod scope;
 mod screenshots;
 mod sim;
+mod sources;
 mod steps;
 mod style;
 mod test;

@@ -5,9 +5,9 @@
 
 use std::fmt;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 
-use crate::cargo;
+use crate::sources;
 
 /// The column at which rustfmt ends the code.
 const COLUMNS_MAX: usize = 100;
@@ -43,20 +43,8 @@ impl fmt::Display for Violation {
 /// # Errors
 /// Fails with a list of all violations, or if a file cannot be read.
 pub fn run() -> Result<()> {
-    let mut git = cargo::in_workspace("git");
-    git.args(["ls-files", "-z", "--cached", "--others", "--exclude-standard", "*.rs"]);
-    let names = cargo::read(git)?;
-
     let mut report = String::new();
-    for name in names.split_terminator('\0') {
-        // Git lists a deleted file until the deletion is staged.
-        let path = cargo::root().join(name);
-        if !path.exists() {
-            continue;
-        }
-
-        let source =
-            std::fs::read_to_string(path).with_context(|| format!("cannot read {name}"))?;
+    for (name, source) in sources::read(&["*.rs"])? {
         for (line, violation) in violations(&source) {
             report += &format!("\n  {name}:{line}: {violation}");
         }

@@ -3,9 +3,9 @@
 //!
 //! The check reads text, for the reasons that `style` gives.
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 
-use crate::cargo;
+use crate::sources::{self, ends_name};
 
 /// Git's patterns for the checked files.
 const FILES: [&str; 2] = ["frameworks/*/src/*.rs", ":!frameworks/instances"];
@@ -36,20 +36,9 @@ const SDK_METHODS: [&str; 8] = [
 ];
 
 pub(super) fn violations() -> Result<Vec<String>> {
-    let mut git = cargo::in_workspace("git");
-    git.args(["ls-files", "--cached", "--others", "--exclude-standard"]).args(FILES);
-
     let mut violations = Vec::new();
-    for name in cargo::read(git)?.lines() {
-        // Git also lists a file whose deletion is not staged.
-        let path = cargo::root().join(name);
-        if !path.exists() {
-            continue;
-        }
-
-        let source =
-            std::fs::read_to_string(path).with_context(|| format!("cannot read {name}"))?;
-        for item in reserved_items(name, &source) {
+    for (name, source) in sources::read(&FILES)? {
+        for item in reserved_items(&name, &source) {
             violations.push(format!(
                 "{name} uses `{item}`; call the engine in frameworks/instances instead"
             ));
@@ -60,7 +49,7 @@ pub(super) fn violations() -> Result<Vec<String>> {
 
 /// Returns the reserved items that the code before a file's unit tests imports or uses.
 fn reserved_items(path: &str, source: &str) -> Vec<String> {
-    let code = source.split_once("#[cfg(test)]\nmod tests {").map_or(source, |(code, _)| code);
+    let code = sources::without_tests(source);
 
     let mut items = Vec::new();
     if !path.contains("/core/") {
@@ -94,10 +83,6 @@ fn names_at(code: &str) -> Vec<&str> {
     let (name, rest) = code.split_at(code.find(ends_name).unwrap_or(code.len()));
     let is_pattern = [" { .. }", " =>", " | "].iter().any(|sign| rest.starts_with(sign));
     if is_pattern { Vec::new() } else { vec![name] }
-}
-
-fn ends_name(character: char) -> bool {
-    !character.is_alphanumeric() && character != '_'
 }
 
 #[cfg(test)]

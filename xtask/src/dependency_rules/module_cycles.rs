@@ -5,9 +5,9 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 
-use crate::cargo;
+use crate::sources::{self, ends_name};
 
 const SOURCES: &str = "frameworks/apps/core/src/";
 
@@ -15,18 +15,9 @@ const SOURCES: &str = "frameworks/apps/core/src/";
 type Imports<'a> = BTreeMap<&'a str, BTreeSet<&'a str>>;
 
 pub(super) fn violations() -> Result<Vec<String>> {
-    let mut git = cargo::in_workspace("git");
-    git.args(["ls-files", "--cached", "--others", "--exclude-standard", SOURCES]);
-
     let mut files = BTreeMap::new();
-    for name in cargo::read(git)?.lines() {
-        // Git also lists a file whose deletion is not staged.
-        let path = cargo::root().join(name);
-        if path.exists() {
-            let source =
-                std::fs::read_to_string(path).with_context(|| format!("cannot read {name}"))?;
-            files.insert(name.trim_start_matches(SOURCES).to_owned(), source);
-        }
+    for (name, source) in sources::read(&[SOURCES])? {
+        files.insert(name.trim_start_matches(SOURCES).to_owned(), source);
     }
 
     let violation = shortest_cycle(&imports(&files)).map(|cycle| {
@@ -64,8 +55,7 @@ fn top_of(path: &str) -> &str {
 /// Returns the names that follow each `prefix` in the code before a file's unit tests. After
 /// `crate::` or `super::`, these are the first names of the paths.
 fn paths_after<'a>(prefix: &str, source: &'a str) -> Vec<Vec<&'a str>> {
-    let code = source.split_once("#[cfg(test)]\nmod tests {").map_or(source, |(code, _)| code);
-    let ends_name = |character: char| !character.is_alphanumeric() && character != '_';
+    let code = sources::without_tests(source);
 
     let mut paths = Vec::new();
     for (index, _) in code.match_indices(prefix) {

@@ -9,7 +9,7 @@ use anyhow::{Context, Result};
 use syn::punctuated::Punctuated;
 use syn::{Attribute, Expr, ExprLit, Fields, Ident, Item, Lit, Meta, MetaNameValue, Token};
 
-use crate::cargo;
+use crate::{cargo, sources};
 
 /// Each line has a file, a type, and the stored names of that type.
 const LIST: &str = "tests/conformance/records/names.txt";
@@ -33,19 +33,14 @@ const LAYOUT_OPTIONS: [&str; 4] = ["rename_all", "tag", "content", "untagged"];
 type Names = BTreeMap<(String, String), BTreeSet<String>>;
 
 pub(super) fn violations() -> Result<Vec<String>> {
-    let read = |name: &str| {
-        std::fs::read_to_string(cargo::root().join(name))
-            .with_context(|| format!("cannot read {name}"))
-    };
-    let mut git = cargo::in_workspace("git");
-    git.args(["ls-files", "--cached", "--others", "--exclude-standard"]).args(FILES);
-
     let mut found = Names::new();
-    // Git also lists a file whose deletion is not staged.
-    for name in cargo::read(git)?.lines().filter(|name| cargo::root().join(name).exists()) {
-        found.extend(names_in(name, &read(name)?).with_context(|| format!("cannot parse {name}"))?);
+    for (name, source) in sources::read(&FILES)? {
+        found.extend(names_in(&name, &source).with_context(|| format!("cannot parse {name}"))?);
     }
-    Ok(compare(&parse_list(&read(LIST)?), &found))
+
+    let list = std::fs::read_to_string(cargo::root().join(LIST))
+        .with_context(|| format!("cannot read {LIST}"))?;
+    Ok(compare(&parse_list(&list), &found))
 }
 
 fn parse_list(list: &str) -> Names {
