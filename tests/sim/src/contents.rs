@@ -1,7 +1,7 @@
 //! The data in the volumes of tier 5, and the tasks that write and copy it.
 //!
 //! A task of an app writes when it starts and when it ends. A step knows only the variables and the
-//! views of its task. The checks read none of the scheduler's records:
+//! views of its task. The checks do not read the scheduler's records:
 //!
 //! - `data-is-current`: a task starts on the last data of each of its names, unless a user has
 //!   asked for other data. An export reads that data too.

@@ -62,11 +62,16 @@ async fn copy_and_confirm(
     for path in &work.paths {
         copy_volume(&source, &target, path, filter).await?;
 
-        let sync = command(&["/bin/sync", "--file-system", path]);
-        exchange(&target.0, &target.1, sync, Pipe::close).await?.0?;
+        sync(&target.0, &target.1, path).await?;
     }
 
     confirm(client, id).await.map(drop)
+}
+
+/// Waits until the files below `path` are on the agent's disk.
+pub(in crate::app) async fn sync(agent: &Agent, task: &Task, path: &str) -> Result<(), Failure> {
+    let sync = command(&["/bin/sync", "--file-system", path]);
+    exchange(agent, task, sync, Pipe::close).await?.0
 }
 
 /// Reports that all data has been copied, and returns the operation's state afterwards.

@@ -60,8 +60,7 @@ pub(super) async fn import(
             (_, Err(error)) => return Err(Failure::of(&error)),
             (Ok(()), Ok(())) => {}
         }
-        let sync = command(&["/bin/sync", "--file-system", &path]);
-        exchange(&agent, &task, sync, Pipe::close).await?.0
+        copy::sync(&agent, &task, &path).await
     };
     transfer.attend(copy, interrupt).await
 }

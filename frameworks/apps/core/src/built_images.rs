@@ -230,7 +230,8 @@ impl BuiltImages {
         }
     }
 
-    /// Has a build's agent keep the image, or joins that work. [`ImageEffect::ImageKept`] follows.
+    /// Asks a build's agent to keep the image, unless that work is already running.
+    /// [`ImageEffect::ImageKept`] follows.
     pub fn keep(&mut self, now: Now, request: KeepImage) -> Result<(), ImageError> {
         if !self.is_primary {
             return Err(ImageError::OtherScheduler);

@@ -1,4 +1,4 @@
-//! What the scheduler knows of the master, of its agents, and of their use by all apps.
+//! The scheduler's knowledge of the master, of the agents, and of the tasks on these agents.
 
 use mezzo_apps_model::{App, PathId};
 use mezzo_apps_volumes::{Grants, VolumeFacts, Volumes};

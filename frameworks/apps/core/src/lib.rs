@@ -9,30 +9,30 @@
 //! | Part | State |
 //! |---|---|
 //! | `catalog` | Definitions of apps and groups, their versions, service ports, routes, and the owners of hosts and TCP ports |
-//! | `planner` | None; turns a change into a `plan` with definitions, their conditions, the digests of images, and harms |
-//! | `trial` | None; places the new instances of a plan on the master's list of agents, for a dry run |
+//! | `planner` | No state; turns a change into a `plan` with definitions, their conditions, the digests of images, and harms |
+//! | `trial` | No state; places the new instances of a plan on the master's list of agents, for a dry run |
 //! | `projects` | The numbered releases of each project, with their ways back |
 //! | `deployments` | The progress of running plans, and their locks on apps |
 //! | `workload` | The releases and instances of one app; decides which instances to start and to stop |
 //! | `inspection` | The failed releases whose volumes are being examined for changes |
-//! | `chronicle` | None; words the changes and failures for the [journal](mezzo_journal) |
+//! | `chronicle` | No state; words the changes and failures for the [journal](mezzo_journal) |
 //! | `autoscaler` | The recent load of one app; chooses its number of instances |
 //! | `queue` | Apps that wait for offers |
 //! | `gangs` | The waiting runs of gangs in their order, and the resources that are kept for the gang that has waited longest |
-//! | `quota` | None; finds the limit that blocks a launch |
+//! | `quota` | No state; finds the limit that blocks a launch |
 //! | `agents` | Instances by agent, and drains |
 //! | `missing_agents` | Agents whose return ends an outage |
 //! | `peerings` | The running releases that have segments; keeps them connected with new tasks |
 //! | `volume_growth` | The use of the projects' volumes; chooses their sizes |
 //! | `sets` | The apps that mount the volumes of projects; places, creates and deletes the volumes |
-//! | `seeds` | None; chooses the images that fill a new volume |
+//! | `seeds` | No state; chooses the images that fill a new volume |
 //! | `rooms` | The CPUs and the memory that each project reserves beside its volumes |
 //! | `operations` | Backups, restores, moves, imports and exports, with their tasks; the schedules, and the storage of each role |
 //! | `built_images` | The images that the cluster has built, the apps that need them, and the agents that keep them |
-//! | `volume_requests` | None; carries out the requests to choose, replace and delete volumes |
-//! | `volume_list` | None; describes the volumes for users |
+//! | `volume_requests` | No state; carries out the requests to choose, replace and delete volumes |
+//! | `volume_list` | No state; describes the volumes for users |
 //! | `volume_writers` | Instances by the external volumes to which they write |
-//! | `volume_deletions` | None; stores the engine's requests to delete volumes |
+//! | `volume_deletions` | No state; stores the engine's requests to delete volumes |
 //! | `retired_reservations` | Kept volumes whose reservations must still give up CPUs and memory |
 //! | `last_restore` | The marker of the instances that are newer than the last restore |
 //! | `cluster` | The engine, and the parts above that describe the master, the agents and their use |

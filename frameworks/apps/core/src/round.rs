@@ -189,7 +189,8 @@ impl Round {
         take(service_tasks).then_some(Effect::ReadServiceTasks)
     }
 
-    /// Returns the next queued effect. Once there is none, `flush` may add the round's last calls.
+    /// Returns the next queued effect. Once the queue is empty, `flush` may add the round's last
+    /// calls.
     pub fn poll_queued(
         &mut self,
         flush: impl FnOnce(Now, &mut VecDeque<Effect>),

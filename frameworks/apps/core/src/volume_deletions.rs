@@ -24,7 +24,7 @@ pub(crate) fn restore(snapshot: &mut Snapshot, store: &mut Store, engine: &mut I
     }
 }
 
-/// Has the engine destroy a view, or the volumes of an instance.
+/// Asks the engine to destroy a view, or the volumes of an instance.
 pub(crate) fn request(destruction: &Destruction, store: &mut Store, engine: &mut InstanceEngine) {
     let volume = destruction.volume();
     let id = ReservationId::of_volume(volume);

@@ -197,10 +197,7 @@ impl<'a> Grants<'a> {
     /// Fails if a selected volume may not exist yet, or may still have a task that was given up.
     pub fn check_readable(self, selector: &Selector) -> Result<(), VolumeRefusal> {
         for volume in self.volumes.selected(selector) {
-            if volume.is_unconfirmed() {
-                let host = volume.agent.name().to_owned();
-                return Err(VolumeRefusal::Unconfirmed { key: volume.key.clone(), host });
-            }
+            volume.check_confirmed()?;
             if volume.awaits_inventory() {
                 return Err(VolumeRefusal::Inventory);
             }

@@ -1,7 +1,7 @@
 //! The owner of all persistent volumes of the app scheduler. This crate does no I/O.
 //!
 //! [`Volumes`] has one [`VolumeRecord`] for each volume. A record is stored before its volume is
-//! created, and stays whatever happens to the volume's agent. A name therefore gets a second, empty
+//! created, and outlasts the loss of the volume's agent. A name therefore gets a second, empty
 //! volume only on a user's request.
 //!
 //! Launching a task, copying data, giving a name to another volume and deleting data each need a

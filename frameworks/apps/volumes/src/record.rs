@@ -5,7 +5,7 @@ use mezzo_toolkit::{AgentProfile, Demand, OwnedVolume, VolumeDemand};
 use mezzo_types::Scalar;
 use serde::{Deserialize, Serialize};
 
-use crate::{FormerInstance, VolumeHistory, VolumeId};
+use crate::{FormerInstance, VolumeHistory, VolumeId, VolumeRefusal};
 
 /// A persistent volume of a project or of an instance.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -225,6 +225,14 @@ impl VolumeRecord {
     /// Returns whether the master has yet to show that the volume exists.
     pub fn is_unconfirmed(&self) -> bool {
         self.creation == VolumeCreation::Requested || self.missing_since_ns.is_some()
+    }
+
+    pub(crate) fn check_confirmed(&self) -> Result<(), VolumeRefusal> {
+        if self.is_unconfirmed() {
+            let host = self.agent.name().to_owned();
+            return Err(VolumeRefusal::Unconfirmed { key: self.key.clone(), host });
+        }
+        Ok(())
     }
 
     /// Returns the time since which its agent's offers have lacked a view that no task has used.

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::Attachment;
 
-/// Names volumes, whichever volumes have these names at a time.
+/// A set of names. A move or a restore gives these names to other volumes.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub struct Selector {
     pub attachment: Attachment,

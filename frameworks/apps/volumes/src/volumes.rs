@@ -96,10 +96,7 @@ impl Volumes {
             self.locks.check(Attachment::View, &app.volume_key(mount, index), !mount.read_only)?;
 
             let volume = self.resolve(app, mount, index)?;
-            if volume.is_unconfirmed() {
-                let host = volume.agent.name().to_owned();
-                return Err(VolumeRefusal::Unconfirmed { key: volume.key.clone(), host });
-            }
+            volume.check_confirmed()?;
 
             let first = first.get_or_insert(volume);
             if first.agent.id != volume.agent.id {

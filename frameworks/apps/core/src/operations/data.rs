@@ -176,11 +176,12 @@ pub(super) fn check_availability(selector: &Selector, view: View) -> Result<(), 
 /// Fails if the records cannot tell which volumes have the data of a whole set.
 pub(super) fn check_certainty(selector: &Selector, view: View) -> Result<(), VolumeRefusal> {
     view.volumes.check_certainty(selector)?;
+    if !selector.has_views() {
+        return Ok(());
+    }
 
     let mut sets = view.sets.touching(&selector.owner, &selector.keys);
-    let doubt =
-        if selector.has_views() { sets.find_map(|set| set.doubt(view.volumes)) } else { None };
-    match doubt {
+    match sets.find_map(|set| set.doubt(view.volumes)) {
         Some(refusal) => Err(refusal),
         None => Ok(()),
     }

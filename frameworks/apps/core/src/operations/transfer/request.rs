@@ -99,7 +99,7 @@ fn mounts_of<'a>(key: &VolumeKey, view: View<'a>) -> Vec<AppMount<'a>> {
     mounts.filter(|(_, mount)| mount.name == key.name).collect()
 }
 
-/// Checks the requested index. The only replica needs none.
+/// Checks the requested index. An app with one replica needs no index.
 fn choose_index(
     key: &VolumeKey,
     mounts: &[AppMount],
