@@ -90,7 +90,7 @@ pub(super) struct JobRow {
     unknown: usize,
     program: String,
     #[serde(skip)]
-    state: Option<String>,
+    state: String,
     #[serde(skip)]
     details: Option<String>,
 }
@@ -116,7 +116,7 @@ impl JobRow {
             held: *held,
             unknown: *unknown,
             program: program(app),
-            state: if *held { Some("held".to_owned()) } else { last_run.as_ref().map(run_state) },
+            state: state(status),
             details: (!remarks.is_empty()).then(|| remarks.join("; ")),
         })
     }
@@ -133,7 +133,7 @@ impl Row for JobRow {
             or_dash(self.schedule.clone()),
             or_dash(self.next_run_at.map(relative)),
             or_dash(self.last_run_at.map(relative)),
-            or_dash(self.state.clone()),
+            self.state.clone(),
             output::truncated(&self.program, PROGRAM_CHARS_MAX),
             self.details.clone().unwrap_or_default(),
         ]

@@ -1,12 +1,11 @@
 import { SilentFor } from "../agents/Silence";
 import { Badge, type Tone } from "../components/Badge";
-import type { StateWord } from "../components/stateWords";
 import { formatConstant } from "../format";
 import type { AppState, AppStatus, Instance, Outcome, Run } from "./model";
 
 type State = Instance["state"] | Run["state"] | Outcome;
 
-export const APP_TONES: Record<AppState | "unknown", Tone> = {
+export const APP_TONES: Record<AppState, Tone> = {
   down: "bad",
   held: "warning",
   paused: "warning",
@@ -21,6 +20,11 @@ export const APP_TONES: Record<AppState | "unknown", Tone> = {
   starting: "busy",
   running: "good",
   unknown: "warning",
+  queued: "warning",
+  active: "busy",
+  suspended: "idle",
+  succeeded: "good",
+  idle: "idle",
 };
 
 export const TONES: Record<State, Tone> = {
@@ -40,13 +44,6 @@ export const TONES: Record<State, Tone> = {
   replaced: "idle",
 };
 
-const RUN_WORDS: Record<Run["state"], StateWord> = {
-  active: "Active",
-  succeeded: "Succeeded",
-  failed: "Failed",
-  stopped: "Stopped",
-};
-
 /** Shows the state of an instance, a run or a release. */
 export function StateBadge({
   state,
@@ -62,24 +59,12 @@ export function StateBadge({
 
 export function AppBadge({ status }: { status: AppStatus }) {
   const state = status.state ?? "unknown";
-  const [tone, word] = status.app.mezzo.job
-    ? jobState(status)
-    : [APP_TONES[state], formatConstant(state)];
-  return <Badge tone={tone}>{word}</Badge>;
+  return <Badge tone={APP_TONES[state]}>{formatConstant(state)}</Badge>;
 }
 
-export function needsAttention(status: AppStatus): boolean {
-  const { app, state, held, unknown, waiting, stayed, imageWarning } = status;
-  const isTroubled = app.mezzo.job
-    ? unknown || waiting
-    : ["bad", "warning"].includes(APP_TONES[state ?? "unknown"]);
+export function needsAttention({ app, state, held, stayed, imageWarning }: AppStatus): boolean {
+  // A failed run is over, and the journal reports it.
+  const tones = app.mezzo.job ? ["warning"] : ["bad", "warning"];
+  const isTroubled = tones.includes(APP_TONES[state ?? "unknown"]);
   return Boolean(isTroubled || held || stayed?.needsAttention || imageWarning);
-}
-
-function jobState({ app, held, lastRun, unknown, waiting }: AppStatus): [Tone, StateWord] {
-  if (held) return ["warning", "Held"];
-  if (unknown) return ["warning", "Unknown"];
-  if (lastRun?.state === "active") return waiting ? ["warning", "Waiting"] : ["busy", "Active"];
-  if (app.mezzo.job?.schedule?.suspended) return ["idle", "Suspended"];
-  return lastRun ? [TONES[lastRun.state], RUN_WORDS[lastRun.state]] : ["idle", "Idle"];
 }

@@ -9,7 +9,6 @@ export const STATE_WORDS = [
   "Expiring",
   "Failed",
   "Following",
-  "Held",
   "Idle",
   "In use",
   "Incoming",
@@ -28,15 +27,12 @@ export const STATE_WORDS = [
   "Replaced",
   "Silent",
   "Sleeping",
-  "Stopped",
-  "Succeeded",
   "Suspended",
   "Unhealthy",
   "Unknown",
   "Unreachable",
   "Up to date",
   "Valid",
-  "Waiting",
 ] as const;
 
 export type StateWord = (typeof STATE_WORDS)[number];

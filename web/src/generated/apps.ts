@@ -71,7 +71,7 @@ export type AppRoute = {
   failed: boolean;
 };
 
-export type AppState = "down" | "held" | "paused" | "failed" | "degraded" | "canary" | "waiting" | "deploying" | "sleeping" | "completed" | "stopped" | "starting" | "running";
+export type AppState = "down" | "held" | "paused" | "failed" | "degraded" | "canary" | "waiting" | "deploying" | "sleeping" | "completed" | "stopped" | "starting" | "running" | "unknown" | "queued" | "active" | "suspended" | "succeeded" | "idle";
 
 export type AppStatus = {
   app: App;

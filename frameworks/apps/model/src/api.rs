@@ -599,7 +599,7 @@ impl VolumeState {
 #[serde(rename_all = "camelCase")]
 pub struct AppStatus {
     pub app: App,
-    /// Null for a job, whose runs have the states.
+    /// Null only until the status is [judged](Self::judged).
     pub state: Option<crate::AppState>,
     /// The change or the obstacle of an app that is down.
     pub hidden_state: Option<crate::AppState>,

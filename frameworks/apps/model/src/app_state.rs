@@ -5,12 +5,12 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::Timestamp;
-use crate::api::{AppStatus, DeploymentState};
+use crate::api::{AppStatus, DeploymentState, RunState};
 
 /// Time after which an app is degraded if the instances that its autoscaler added are not ready.
 const SCALING_TIME_MAX: Duration = Duration::from_mins(2);
 
-/// The state of an app. `docs/reference/states.md` defines each word.
+/// The state of an app or a job. `docs/reference/states.md` defines each word.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
@@ -28,13 +28,21 @@ pub enum AppState {
     Stopped,
     Starting,
     Running,
+    Unknown,
+    Queued,
+    Active,
+    Suspended,
+    Succeeded,
+    Idle,
 }
 
 impl AppStatus {
-    /// Sets `state` and `hidden_state` from the other fields. A job gets neither.
+    /// Sets `state` and `hidden_state` from the other fields.
     #[must_use]
     pub fn judged(mut self, now: Timestamp) -> AppStatus {
-        if self.app.mezzo.job.is_some() {
+        if let Some(job) = &self.app.mezzo.job {
+            let is_suspended = job.schedule.as_ref().is_some_and(|schedule| schedule.suspended);
+            self.state = Some(self.state_of_job(is_suspended));
             return self;
         }
 
@@ -45,6 +53,21 @@ impl AppStatus {
             (Some(change.unwrap_or_else(|| self.state_at_rest(now))), None)
         };
         self
+    }
+
+    fn state_of_job(&self, is_suspended: bool) -> AppState {
+        match self.last_run.as_ref().map(|run| (run.state, &run.waiting)) {
+            _ if self.held => AppState::Held,
+            _ if self.unknown > 0 => AppState::Unknown,
+            Some((RunState::Active, Some(_))) => AppState::Queued,
+            Some((RunState::Active, None)) if self.waiting.is_some() => AppState::Waiting,
+            Some((RunState::Active, None)) => AppState::Active,
+            Some((RunState::Failed, _)) => AppState::Failed,
+            _ if is_suspended => AppState::Suspended,
+            Some((RunState::Succeeded, _)) => AppState::Succeeded,
+            Some((RunState::Stopped, _)) => AppState::Stopped,
+            None => AppState::Idle,
+        }
     }
 
     /// Returns the most urgent state of an app that is changing or blocked.

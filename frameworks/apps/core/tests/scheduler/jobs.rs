@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use mezzo_apps_core::{Change, Command};
+use mezzo_apps_model::AppState;
 use mezzo_apps_model::api::DeploymentState;
 use mezzo_apps_model::api::RunState::{self, Active, Failed, Stopped, Succeeded};
 use serde_json::{Value, json};
@@ -34,6 +35,29 @@ fn run_fails_after_its_retries() {
     world.execute(Command::StopRuns(id("/job"))).unwrap();
     world.run(60.0);
     assert_eq!((runs(&world), world.checker.launches()), (vec![Failed, Stopped], 4));
+}
+
+#[test]
+fn state_of_a_job_follows_its_last_run_and_its_schedule() {
+    let state = |world: &World| {
+        let status = world.scheduler.status(world.now(), &id("/job"), |_| true).unwrap();
+        status.judged(world.now().into()).state.unwrap()
+    };
+    for (command, suspended, before, after) in [
+        ("endless", true, AppState::Suspended, AppState::Active),
+        ("exit", false, AppState::Idle, AppState::Succeeded),
+        ("exit", true, AppState::Suspended, AppState::Suspended),
+        ("crash", true, AppState::Suspended, AppState::Failed),
+    ] {
+        let schedule = json!({"cron": "0 0 29 2 *", "suspended": suspended});
+        let settings = json!({"retries": 0, "schedule": schedule});
+        let mut world = World::running(1, &[job(settings, command)]);
+        assert_eq!(state(&world), before);
+
+        world.start_run("/job").unwrap();
+        world.run(30.0);
+        assert_eq!(state(&world), after);
+    }
 }
 
 #[test]

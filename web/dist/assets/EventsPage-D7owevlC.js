@@ -1,0 +1,1 @@
+import{Yt as e,wt as n}from"./index-CHbajpwz.js";import{t}from"./Journal-THl-8uCt.js";var r=e();function i(){return r.jsx(n,{title:`Events`,command:`mezzo events`,children:r.jsx(t,{})})}export{i as default};

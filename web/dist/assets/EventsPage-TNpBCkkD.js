@@ -1,1 +1,0 @@
-import{Yt as e,wt as n}from"./index-CRBB_3r0.js";import{t}from"./Journal-S-vCeEl7.js";var r=e();function i(){return r.jsx(n,{title:`Events`,command:`mezzo events`,children:r.jsx(t,{})})}export{i as default};

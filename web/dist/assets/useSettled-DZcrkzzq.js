@@ -1,1 +1,0 @@
-import{Kn as e,Wn as t}from"./index-CRBB_3r0.js";var n=e(t(),1);function r(e){let[t,r]=n.useState(e);return e!==void 0&&e!==t&&r(e),e??t}var i=300;function a(e){let[t,r]=n.useState(e);return n.useEffect(()=>{let t=setTimeout(()=>r(e),i);return()=>clearTimeout(t)},[e]),e&&t}export{r as n,a as t};
