@@ -88,6 +88,15 @@ pub(in crate::app) async fn confirm(client: &Client, id: &str) -> Result<Operati
     .await
 }
 
+/// Ends the operation `id`, because this client cannot copy its data.
+pub(in crate::app) async fn fail(
+    client: &Client,
+    id: &str,
+    cause: &str,
+) -> Result<Operation, RequestError> {
+    client.call(Method::POST, &format!("{}/fail", operations::path(id)), Some(cause.into())).await
+}
+
 pub(in crate::app) async fn keep_alive(client: &Client, id: &str) -> Infallible {
     loop {
         sleep(KEEP_ALIVE_INTERVAL).await;

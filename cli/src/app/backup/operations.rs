@@ -1,6 +1,6 @@
 //! Lists, follows and cancels operations on volumes.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use futures::StreamExt;
@@ -24,7 +24,7 @@ use crate::output::failure::{Failure, note, warn};
 use crate::output::machines::Machines;
 
 /// Time after which the reason for a wait is printed. Most phases begin with a short wait.
-const PATIENCE: Duration = Duration::from_secs(3);
+pub(in crate::app) const PATIENCE: Duration = Duration::from_secs(3);
 
 /// Returns the running and the recent operations of an app or a group.
 pub(super) async fn list(client: &Client, id: &PathId) -> Result<Vec<Operation>, RequestError> {
@@ -35,7 +35,7 @@ pub(in crate::app) fn path(id: &str) -> String {
     format!("{PREFIX}/operation/{id}")
 }
 
-pub(in crate::app) async fn cancel(client: &Client, id: &str) -> Result<Operation, RequestError> {
+pub(super) async fn cancel(client: &Client, id: &str) -> Result<Operation, RequestError> {
     client.call(Method::DELETE, &path(id), None).await
 }
 
@@ -154,7 +154,6 @@ pub(super) async fn attend(
 ) -> Result<Vec<Operation>, Failure> {
     let mut tracker = Tracker::new(started);
     let mut copies = FuturesUnordered::new();
-    let mut failures = BTreeMap::new();
 
     while !tracker.have_ended() {
         let watching = progress::watch(client, async |client| {
@@ -178,26 +177,15 @@ pub(super) async fn attend(
             Some(outcome) = copies.next() => {
                 if let Err((id, failure)) = outcome {
                     // If this request fails, the move has ended, or ends for lack of keep-alives.
-                    let _ = cancel(client, &id).await;
-                    failures.insert(id, failure);
+                    let cause = format!("could not copy the volumes: {}", failure.without_hint());
+                    if copy::fail(client, &id, &cause).await.is_err() {
+                        warn(&cause);
+                    }
                 }
             }
         }
     }
-
-    for operation in &mut tracker.operations {
-        if let Some(failure) = failures.get(&operation.id) {
-            explain(operation, failure);
-        }
-    }
     Ok(tracker.operations)
-}
-
-/// Adds the cause of a failed copy, which the scheduler does not know.
-fn explain(operation: &mut Operation, failure: &Failure) {
-    if let Some(error) = &mut operation.error {
-        *error = format!("could not copy the volumes: {}\n{error}", failure.without_hint());
-    }
 }
 
 /// The latest known states of operations.

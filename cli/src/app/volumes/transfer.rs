@@ -2,7 +2,7 @@
 
 use std::io::{self, Read, Write};
 use std::pin::pin;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use hyper::Method;
 use mezzo_apps_model::PathId;
@@ -21,9 +21,6 @@ use crate::app::client::Client;
 use crate::app::progress;
 use crate::output::failure::{Failure, note};
 use crate::task::session::archive::{Pipe, command, exchange};
-
-/// Time for which a transfer prepares without naming what it waits for.
-const USUAL_WAIT: Duration = Duration::from_secs(5);
 
 const TAR: [&str; 4] = ["/bin/tar", "--file=-", "--numeric-owner", "--directory"];
 const CREATE: [&str; 2] = ["--create", "."];
@@ -144,7 +141,7 @@ impl<'a> Transfer<'a> {
                 note(&format!("stopping {} until the {} ends", apps.join(", "), self.kind));
                 is_announced = true;
             }
-            if began_at.elapsed() >= USUAL_WAIT
+            if began_at.elapsed() >= operations::PATIENCE
                 && let Some(wait) = &operation.waiting
                 && shown_wait.replace(wait.clone()).as_ref() != Some(wait)
             {
@@ -177,7 +174,7 @@ impl<'a> Transfer<'a> {
     /// Ends the operation. Adds its own error, if it has failed first, and the consequence.
     async fn give_up(&self, mut failure: Failure) -> Failure {
         // If the scheduler does not answer, the operation ends for lack of keep-alives.
-        if operations::cancel(self.client, &self.id).await.is_err()
+        if copy::fail(self.client, &self.id, &failure.without_hint()).await.is_err()
             && let Ok(Operation { error: Some(cause), .. }) =
                 self.client.get(&operations::path(&self.id)).await
         {

@@ -207,6 +207,8 @@ pub enum Command {
     ContinueCopy(String),
     /// Confirms that the client has copied and synced all data. New volumes then become current.
     ConfirmCopy(String),
+    /// Ends an operation whose client cannot copy the data.
+    FailCopy { id: String, cause: String },
     /// Ends the operation with this id. Before its switch, the apps continue on their old volumes.
     CancelOperation(String),
     /// Stops the run of a job that has this number.

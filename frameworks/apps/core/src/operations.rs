@@ -200,6 +200,11 @@ impl Operations {
         Ok(operation.confirm_copy(storages, parts)?)
     }
 
+    pub fn fail_copy(&mut self, id: &str, cause: &str, parts: &mut Parts) -> Result<(), Error> {
+        let (operation, _) = self.change(id)?;
+        Ok(operation.fail_copy(cause, parts)?)
+    }
+
     pub fn remove_storage(
         &mut self,
         role: &str,

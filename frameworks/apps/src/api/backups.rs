@@ -181,8 +181,14 @@ pub(super) fn confirm_copy(state: &mut State, call: &mut Call) -> Reply {
     command(state, call, Command::ConfirmCopy)
 }
 
+/// The body is the cause, as a JSON string.
+pub(super) fn fail_copy(state: &mut State, call: &mut Call) -> Reply {
+    let cause = serde_json::from_value(call.take_body()?)?;
+    command(state, call, |id| Command::FailCopy { id, cause })
+}
+
 /// Applies a command to the operation in the path, and answers with the operation's new state.
-fn command(state: &mut State, call: &Call, command: fn(String) -> Command) -> Reply {
+fn command(state: &mut State, call: &Call, command: impl FnOnce(String) -> Command) -> Reply {
     let Operation { id, set, .. } = find(state, call)?;
     check_manage_set(state, call, &set)?;
 

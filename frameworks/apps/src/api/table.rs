@@ -145,6 +145,7 @@ const ENDPOINTS: &[(&str, &str, Handler)] = &[
     ("DELETE", "/mezzo/v1/operation/ITEM", Write(backups::cancel)),
     ("POST", "/mezzo/v1/operation/ITEM/keep-alive", Stream(backups::continue_copy)),
     ("POST", "/mezzo/v1/operation/ITEM/confirm", Write(backups::confirm_copy)),
+    ("POST", "/mezzo/v1/operation/ITEM/fail", Write(backups::fail_copy)),
     ("GET", "/mezzo/v1/images", Read(built_images::list)),
     ("POST", "/mezzo/v1/images", Handler::KeepImage),
     ("GET", "/mezzo/v1/images/lookup", Read(built_images::look_up)),

@@ -179,10 +179,12 @@ impl<'a> Grants<'a> {
     /// filling.
     pub fn for_new_copy(self, selector: &Selector) -> Result<Grant<Copying>, VolumeRefusal> {
         let grant = self.for_copy(selector)?;
-        for key in &selector.keys {
-            self.check_transfers(selector.attachment, key)?;
-        }
+        self.check_all_transfers(selector)?;
         Ok(grant)
+    }
+
+    fn check_all_transfers(self, selector: &Selector) -> Result<(), VolumeRefusal> {
+        selector.keys.iter().try_for_each(|key| self.check_transfers(selector.attachment, key))
     }
 
     fn check_transfers(self, attachment: Attachment, key: &VolumeKey) -> Result<(), VolumeRefusal> {
@@ -220,6 +222,7 @@ impl<'a> Grants<'a> {
         role: &str,
     ) -> Result<Grant<Replacing>, VolumeRefusal> {
         self.check_holds(selector.attachment, &selector.owner, &BTreeSet::new())?;
+        self.check_all_transfers(selector)?;
 
         let mut losers = Vec::new();
         if selector.has_views() {
@@ -256,6 +259,7 @@ impl<'a> Grants<'a> {
             }
 
             let choice = self.choose(volume)?;
+            self.check_all_transfers(&choice.selector)?;
             if grants.iter().any(|grant| grant.of.selector.overlaps(&choice.selector)) {
                 return Err(VolumeRefusal::ChosenTwice(volume.key.clone()));
             }

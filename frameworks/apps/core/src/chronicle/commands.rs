@@ -56,6 +56,7 @@ impl Description {
             | Command::RemoveBackupStorage(_)
             | Command::ContinueCopy(_)
             | Command::ConfirmCopy(_)
+            | Command::FailCopy { .. }
             | Command::CancelOperation(_) => Description::Apps(BTreeMap::new()),
             Command::Assign { name, role: Some(role), .. } => {
                 Description::Routing(format!("{name} assigned to the role {role}"))

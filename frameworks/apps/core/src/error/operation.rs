@@ -151,8 +151,10 @@ pub enum OperationError {
          that instance, and try again"
     )]
     EarlierFailure(String),
-    #[error("a user has cancelled the operation, or its client has given up")]
+    #[error("a user has cancelled it")]
     Cancelled,
+    #[error("{0}")]
+    ClientFailed(String),
 }
 
 /// The reason why a transfer cannot begin.

@@ -11,6 +11,7 @@ use mezzo_apps_volumes::Volumes;
 use mezzo_backups::SnapshotId;
 use mezzo_instances::TaskRelation;
 use mezzo_proto::v1::TaskStatus;
+use mezzo_text::truncated;
 use mezzo_toolkit::Mismatch;
 use mezzo_types::{AgentId, Now, TaskId};
 use serde::{Deserialize, Serialize};
@@ -34,6 +35,8 @@ const TASK_PREFIX: &str = "operation-";
 /// Interval at which the master is asked about a task that does not run yet, in case its ACCEPT was
 /// lost.
 const LAUNCH_CHECK_INTERVAL: Duration = Duration::from_secs(10);
+/// Length to which a client's cause of a failure is cut, because the record and the journal keep it.
+const CAUSE_CHARS_MAX: usize = 500;
 
 #[derive(Serialize, Deserialize)]
 pub(super) struct RunningOperation {
@@ -495,6 +498,17 @@ impl RunningOperation {
 
         let completed = self.complete_steps(StepResult::default(), storages, parts);
         self.fail_on(completed, parts);
+        Ok(())
+    }
+
+    /// Ends an operation whose client has given up before the switch.
+    pub fn fail_copy(&mut self, cause: &str, parts: &mut Parts) -> Result<(), OperationError> {
+        let is_over = self.phase.has_ended() || self.phase == OperationPhase::Starting;
+        if is_over || !self.work.has_client() {
+            return Err(OperationError::NotCopying(self.id.to_string()));
+        }
+
+        self.fail(&OperationError::ClientFailed(truncated(cause, CAUSE_CHARS_MAX)).into(), parts);
         Ok(())
     }
 

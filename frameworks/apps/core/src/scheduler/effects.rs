@@ -333,7 +333,7 @@ impl Scheduler {
 }
 
 fn kept_volumes(id: &PathId) -> String {
-    format!("the volumes of {id} are kept; `mezzo app volumes rm {id} --force` deletes them")
+    format!("the volumes of {id} are kept; `mezzo app volumes rm {id} --delete-data` deletes them")
 }
 
 /// Names the command that runs a new gang, because other jobs run when they are created.

@@ -428,6 +428,10 @@ impl Scheduler {
                 let (operations, mut parts) = self.operations_mut();
                 operations.confirm_copy(&id, &mut parts)?;
             }
+            Command::FailCopy { id, cause } => {
+                let (operations, mut parts) = self.operations_mut();
+                operations.fail_copy(&id, &cause, &mut parts)?;
+            }
             Command::CancelOperation(id) => {
                 let (operations, mut parts) = self.operations_mut();
                 operations.cancel(&id, author, &mut parts)?;

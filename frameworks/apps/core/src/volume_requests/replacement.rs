@@ -69,7 +69,8 @@ impl Replacement {
 
         let mut effects = vec![format!("{app} starts instance {index} with empty volumes")];
         effects.push(format!(
-            "the old files and their reserved resources are kept until `mezzo app volumes rm {app} --force`"
+            "the old files and their reserved resources are kept until \
+             `mezzo app volumes rm {app} --delete-data`"
         ));
         if instance.is_suspect() && !instance.is_idle() {
             effects.push(format!(

@@ -11,7 +11,7 @@ use mezzo_proto::v1::TaskState;
 use mezzo_tests_scripted_master::Task;
 use serde_json::{Value, json};
 
-use crate::cluster::ROLE;
+use crate::cluster::{ClusterExt, ROLE};
 use crate::operations::{
     self, add_storage, await_failure, back_up, latest_snapshot, operation, run_until,
     run_until_step, succeed,
@@ -360,6 +360,47 @@ fn volume_is_not_deleted_during_its_export() {
 
     assert!(world.execute(Command::DeleteVolumes(volume_ids(&world))).is_err());
     finish(&mut world, &export).unwrap();
+}
+
+#[test]
+fn neither_a_replacement_nor_a_choice_aborts_an_import() {
+    let mut world = shop();
+    world.cluster.add_disk(10_000);
+    let former = volume_ids(&world);
+    let import = start(&mut world, Import, stopping());
+    finish(&mut world, &import).unwrap();
+    let import = start(&mut world, Import, stopping());
+    let filled = views(&world, &import);
+
+    assert!(world.execute(Command::Replace { app: id(DB), index: 0 }).is_err());
+    assert!(world.keep(former).is_err());
+    finish(&mut world, &import).unwrap();
+    assert_eq!(world.views(DB), filled);
+}
+
+#[test]
+fn import_outlasts_the_removal_of_the_apps() {
+    let mut world = shop();
+    let import = start(&mut world, Import, stopping());
+
+    world.change(Change::RemoveGroup(id("/shop")));
+    world.run(10.0);
+
+    finish(&mut world, &import).unwrap();
+    assert_eq!(operation(&world, &import).error, None);
+    assert_eq!(states(&world), [Kept, Replaced]);
+}
+
+#[test]
+fn failed_import_has_the_cause_that_its_client_has_named() {
+    let mut world = shop();
+    let import = start(&mut world, Import, stopping());
+    let failure = || Command::FailCopy { id: import.clone(), cause: "tar: bad header".to_owned() };
+
+    world.execute(failure()).unwrap();
+
+    assert_eq!(await_failure(&mut world, &import), "tar: bad header");
+    assert!(world.execute(failure()).is_err());
 }
 
 #[test]
