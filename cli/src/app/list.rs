@@ -89,7 +89,6 @@ pub(super) struct JobRow {
     /// Number of tasks on suspect agents.
     unknown: usize,
     program: String,
-    #[serde(skip)]
     state: String,
     #[serde(skip)]
     details: Option<String>,

@@ -139,9 +139,9 @@ fn facts(
 ) -> Vec<(&'static str, Option<String>)> {
     let AppStatus { app, deployment, last_run, last_failure, .. } = status;
     let job = JobRow::new(status);
-    let state = match job {
-        Some(_) => readiness(status),
-        None => format!("{}, {}", list::state(status), readiness(status)),
+    let state = match readiness(status) {
+        counts if counts.is_empty() => list::state(status),
+        counts => format!("{}, {counts}", list::state(status)),
     };
 
     let secrets = app.secret_sources().into_iter().map(|source| app.secret_reference(source));

@@ -184,7 +184,10 @@ impl<'a> Grants<'a> {
     }
 
     fn check_all_transfers(self, selector: &Selector) -> Result<(), VolumeRefusal> {
-        selector.keys.iter().try_for_each(|key| self.check_transfers(selector.attachment, key))
+        for key in &selector.keys {
+            self.check_transfers(selector.attachment, key)?;
+        }
+        Ok(())
     }
 
     fn check_transfers(self, attachment: Attachment, key: &VolumeKey) -> Result<(), VolumeRefusal> {

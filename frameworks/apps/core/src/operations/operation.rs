@@ -35,7 +35,7 @@ const TASK_PREFIX: &str = "operation-";
 /// Interval at which the master is asked about a task that does not run yet, in case its ACCEPT was
 /// lost.
 const LAUNCH_CHECK_INTERVAL: Duration = Duration::from_secs(10);
-/// Length to which a client's cause of a failure is cut, because the record and the journal keep it.
+/// Maximum length of the cause that a client names. The record and the journal keep that text.
 const CAUSE_CHARS_MAX: usize = 500;
 
 #[derive(Serialize, Deserialize)]
