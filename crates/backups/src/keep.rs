@@ -84,6 +84,10 @@ impl Keep {
     /// The setting that keeps the most snapshots.
     pub const MAX: Keep = Keep { counts: [COUNT_MAX; Period::ALL.len()] };
 
+    /// `24,24h,7d,4w`, for several snapshots a day. With `7d,4w`, the snapshot after a mistake
+    /// would replace the snapshot before it.
+    pub const FREQUENT: Keep = Keep { counts: [24, 24, 7, 4, 0, 0] };
+
     /// Returns the times to keep of a plain series of snapshots, in milliseconds since the Unix
     /// epoch. Volumes need the rule of [`expired`](crate::expired) instead.
     pub fn retained(self, times_ms: &[u64]) -> BTreeSet<u64> {

@@ -21,7 +21,7 @@ pub(crate) struct BackupFlags {
     backup: Option<String>,
 
     /// Snapshots to keep: the last of each of the latest hours (h), days (d), weeks (w), months (m)
-    /// and years (y) [default: 7d,4w]
+    /// and years (y) [default: 7d,4w; for several backups a day, 24,24h,7d,4w]
     #[arg(long, value_name = "RULE")]
     keep: Option<Keep>,
 

@@ -8,6 +8,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Seconds, Timestamp};
 
+const DAY_MS: i64 = 24 * 60 * 60 * 1000;
+/// The last second of an arbitrary day, in UTC.
+const BEFORE_MIDNIGHT_MS: i64 = 20_000 * DAY_MS - 1000;
+
 /// The setting `mezzo.backup`. It applies to all volumes of the app, and to the volumes that are in
 /// a set with them.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -46,6 +50,15 @@ impl BackupPolicy {
     /// Returns the first scheduled time after `time`, or `None` if the schedule has ended.
     pub fn next_after(&self, time: Timestamp) -> Option<Timestamp> {
         next_cron_time(&self.cron, &self.time_zone, time.unix_ms()).map(Timestamp::from_unix_ms)
+    }
+
+    /// Returns the retention that suits the schedule.
+    pub(crate) fn default_keep(&self) -> Keep {
+        // Every scheduled day has the same times, so a day's first two times show the frequency.
+        let next = |unix_ms| next_cron_time(&self.cron, "UTC", unix_ms);
+        let first = next(BEFORE_MIDNIGHT_MS);
+        let days = [first, first.and_then(next)].map(|time| time.map(|time| time / DAY_MS));
+        if first.is_some() && days[0] == days[1] { Keep::FREQUENT } else { Keep::default() }
     }
 }
 

@@ -170,6 +170,7 @@ impl<'a> Parser<'a> {
         let mut keys = body.as_object().into_iter().flat_map(serde_json::Map::keys);
         let only_scales = sets_instances && keys.all(|key| key == "id" || key == "instances");
 
+        let names_retention = backup_notation::names_retention(&body);
         let omissions = Omissions::of(&body, self.defaults, !matches!(merge, Merge::Nothing));
         let mut body = merged(old, body, merge)?;
         body["id"] = id.as_ref().map_or("/", PathId::as_str).into();
@@ -177,13 +178,17 @@ impl<'a> Parser<'a> {
         body["dependencies"] = Value::Array(Vec::new());
 
         findings.take(route_urls::expand(&mut body));
-        backup_notation::expand(&mut body, old.and_then(|old| old.mezzo.backup.as_ref()), merge);
+        let old_backup = old.and_then(|old| old.mezzo.backup.as_ref());
+        backup_notation::expand(&mut body, old_backup, merge);
         let mut app: App = findings.read(&mut body)?;
         findings.take(json::reject_arrays_for_objects(&body, &app.to_json(true).into()));
         let old_notation: OldNotation = findings.read(&mut body)?;
         findings.take(old_notation.translate(&mut app));
         omissions.fill_in(&mut app, &body, old);
         defaults::fill_in(&mut app, &body, old, self.settings);
+        if !names_retention && let Some(policy) = &mut app.mezzo.backup {
+            backup_notation::fit_retention(policy, old_backup);
+        }
 
         if let Some(count) = self.stored.autoscaled_count(&app.id)
             && let Some(old) = old.filter(|old| old.autoscale().is_some())

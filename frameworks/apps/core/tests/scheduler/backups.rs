@@ -458,13 +458,13 @@ fn retention_outlasts_a_rename_and_a_removal_until_a_user_changes_it() {
     assert_eq!(next_retention(&mut world), "12m");
 
     release(&mut world, &[scheduled(renamed, json!("@hourly"))]);
-    assert_eq!(next_retention(&mut world), "7d,4w,12m");
+    assert_eq!(next_retention(&mut world), "24,24h,7d,4w,12m");
 
     world.change(Change::RemoveApp(id(renamed)));
     world.run(60.0);
     world.fail_over();
     world.put(&[scheduled(DB, json!("@hourly"))]);
-    assert_eq!(next_retention(&mut world), "7d,4w,12m");
+    assert_eq!(next_retention(&mut world), "24,24h,7d,4w,12m");
 
     world.put(&[scheduled(DB, json!({"cron": "@hourly", "keep": "3d"}))]);
     assert_eq!(next_retention(&mut world), "3d");
@@ -482,7 +482,7 @@ fn retention_from_a_backup_of_the_masters_spares_the_earlier_snapshots() {
     world.restore(&backup);
     world.run(60.0);
     world.fail_over();
-    assert_eq!(next_retention(&mut world), "7d,4w");
+    assert_eq!(next_retention(&mut world), "24,24h,7d,4w");
 
     let last = &world.steps.history.last().unwrap().action;
     let Action::Commit { keep_since_ms, origin, .. } = last else { panic!("{last:?}") };

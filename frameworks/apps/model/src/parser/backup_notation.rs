@@ -27,6 +27,18 @@ pub(super) fn expand(app: &mut Value, stored: Option<&BackupPolicy>, merge: Merg
     }
 }
 
+/// Returns whether a request sets the retention.
+pub(super) fn names_retention(app: &Value) -> bool {
+    !app["mezzo"]["backup"]["keep"].is_null()
+}
+
+/// Fits a retention that no user has chosen to its schedule. It never becomes shorter.
+pub(super) fn fit_retention(policy: &mut BackupPolicy, stored: Option<&BackupPolicy>) {
+    if stored.is_none_or(|old| old.cron != policy.cron && old.keep == old.default_keep()) {
+        policy.keep = policy.keep.union(policy.default_keep());
+    }
+}
+
 fn with_retention(mut policy: Value, stored: Option<&BackupPolicy>) -> Value {
     if let Some(stored) = stored
         && let Value::Object(fields) = &mut policy

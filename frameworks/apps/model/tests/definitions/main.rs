@@ -157,6 +157,29 @@ fn schedule_of_backups_ends_only_on_request() {
 }
 
 #[test]
+fn default_retention_follows_the_schedule_and_never_shrinks() {
+    let settings = |policy: Value| json!({ "mezzo": { "backup": policy } });
+    let create = |policy| define(&settings(policy), &Value::Null).unwrap();
+    let keep = |app: App| app.mezzo.backup.unwrap().keep.to_string();
+
+    for cron in ["@daily", "59 23 * * *", "@weekly"] {
+        assert_eq!(keep(create(json!(cron))), "7d,4w", "{cron}");
+    }
+    for cron in ["@hourly", "* * * * *", "0 0,23 * * 1"] {
+        assert_eq!(keep(create(json!(cron))), "24,24h,7d,4w", "{cron}");
+    }
+
+    for (before, change, expected) in [
+        ("@daily", json!("@hourly"), "24,24h,7d,4w"),
+        ("@hourly", json!("@daily"), "24,24h,7d,4w"),
+        ("@daily", json!({ "cron": "@hourly", "keep": "7d,4w" }), "7d,4w"),
+    ] {
+        let old = create(json!(before));
+        assert_eq!(keep(update(&old, &settings(change)).unwrap()), expected);
+    }
+}
+
+#[test]
 fn version_can_be_combined_only_with_id() {
     let version = "2026-03-01T12:00:00Z";
     assert_eq!(
