@@ -202,7 +202,8 @@ enum CommonCommand {
         #[arg(default_value = "/")]
         name: RelativeId,
     },
-    /// End the hold after a restore of the masters, and replace the tasks that the backup lacks.
+    /// End the hold of an app or a project after a restore of the masters, and replace the tasks
+    /// that the backup lacks.
     #[command(mut_arg("force", |flag| flag.hide(true)))]
     Adopt {
         #[command(flatten)]

@@ -3,10 +3,10 @@
 //! An unknown task with the marker is killed as usual, so the protection of strays needs no time
 //! limit.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use mezzo_apps_model::Timestamp;
-use mezzo_types::{IdSource, Uuid16};
+use mezzo_types::{AgentId, IdSource, Uuid16};
 use serde::{Deserialize, Serialize};
 
 use crate::store::{Snapshot, Store, Table};
@@ -15,6 +15,8 @@ use crate::{Instance, InstanceId};
 /// Number of bytes at the end of a UUID that show that its instance was created after the last
 /// restore.
 const MARKER_BYTES: usize = 4;
+/// Maximum number of agents in the record. The apps of a larger cluster always wait for a user.
+const AGENTS_MAX: usize = 2000;
 
 #[derive(Serialize, Deserialize)]
 struct RestoreRecord {
@@ -23,6 +25,9 @@ struct RestoreRecord {
     /// True until each agent has returned, or was marked as gone.
     #[serde(default)]
     lacks_agents: bool,
+    /// The ids of the agents that have an instance or a volume in the backup.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    agents: BTreeSet<String>,
 }
 
 /// The last restore of the masters from a backup.
@@ -42,11 +47,18 @@ impl LastRestore {
         }
     }
 
-    pub fn begin(&mut self, started_at: Timestamp, ids: &mut IdSource, store: &mut Store) {
+    pub fn begin(
+        &mut self,
+        started_at: Timestamp,
+        agents: BTreeSet<String>,
+        ids: &mut IdSource,
+        store: &mut Store,
+    ) {
         let record = RestoreRecord {
             marker: (ids.next_u64() as u32).to_be_bytes(),
             started_at,
             lacks_agents: true,
+            agents: if agents.len() <= AGENTS_MAX { agents } else { BTreeSet::new() },
         };
         store.put(Table::Recovery, "last", &record);
         self.record = Some(record);
@@ -67,6 +79,15 @@ impl LastRestore {
     /// Returns the time of the restore while it [lacks agents](Self::lacks_agents).
     pub fn open_since(&self) -> Option<Timestamp> {
         self.record.as_ref().filter(|record| record.lacks_agents).map(|record| record.started_at)
+    }
+
+    /// Returns whether the backup names agents, and none of them is `registered` or still expected.
+    pub fn has_lost_all_agents(&self, registered: &BTreeSet<&AgentId>) -> bool {
+        self.record.as_ref().is_some_and(|RestoreRecord { lacks_agents, agents, .. }| {
+            !lacks_agents
+                && !agents.is_empty()
+                && registered.iter().all(|id| !agents.contains(id.as_str()))
+        })
     }
 
     /// Notes that the volumes of all agents have been seen.

@@ -77,6 +77,11 @@ impl Scheduler {
     }
 
     pub(super) fn agent_removed(&mut self, agent: &AgentId) {
+        // Holds may have waited for this agent.
+        if !self.cluster.engine.holds.is_empty() {
+            self.cluster.engine.search.start_soon(self.round.now);
+        }
+
         self.volumes.note_lost_agent(agent);
         self.cluster.missing_agents.agent_lost(agent);
         self.cluster.agents.set_maintenance(agent, false);

@@ -4,6 +4,7 @@
 //! - An app that is newer than the backup runs until a user applies and adopts it, or removes it.
 //!   Only the routers that have kept their routes know its routes, and refuse those hosts and ports
 //!   to other groups.
+//! - Once all agents that the backup names are gone, no task can contradict it, so the apps resume.
 //! - An agent that returns late with unknown tasks holds their apps again.
 //! - The masters cannot wait for an agent that has joined after the backup. If that agent returns
 //!   with a database that has started empty meanwhile, the adoption names both tasks, and the user
@@ -11,22 +12,25 @@
 //! - While an agent is missing, no task starts on a volume on which no task has run since the
 //!   restore. `mezzo app volumes keep` ends that wait.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use mezzo_apps_model::PathId;
 use mezzo_apps_model::api::Held;
+use mezzo_apps_model::{App, PathId};
+use mezzo_apps_volumes::{Selector, VolumeRecord};
 use mezzo_instances::{Doubt, Hold, Recovery};
 use mezzo_toolkit::AgentProfile;
-use mezzo_types::Now;
+use mezzo_types::{AgentId, Now};
 
 use super::Scheduler;
+use crate::chronicle::commands::Description;
+use crate::cluster::Cluster;
 use crate::reservation_id::InstanceEngine;
 use crate::round::Round;
 use crate::store::{Table, Unreadable};
 use crate::stray_instance::StrayInstance;
 use crate::words::counted;
 use crate::workload::Workload;
-use crate::{Error, Plan, RestoreError, Transition};
+use crate::{Error, Instance, Plan, RestoreError, Transition};
 
 impl Scheduler {
     /// Returns the reasons why stored records were not used at the start.
@@ -63,6 +67,14 @@ impl Scheduler {
         let strays = StrayInstance::all(app, &self.cluster.engine.holds).into_values();
         let locations = strays.filter_map(|stray| stray.location);
         locations.map(|location| (&location.agent, &location.ports[..]))
+    }
+
+    /// Returns the apps that a user means with the id of an app or a group. A group leaves out the
+    /// apps without a definition, which cannot be adopted.
+    pub fn adoptable(&self, id: &PathId) -> Vec<PathId> {
+        let members = self.catalog.apps(id).map(|app| &app.id).filter(|app| self.is_held(app));
+        let members = Vec::from_iter(members.cloned());
+        if members.is_empty() { vec![id.clone()] } else { members }
     }
 
     /// Returns one sentence for each effect of [`Command::Adopt`](crate::Command::Adopt).
@@ -122,6 +134,40 @@ impl Scheduler {
         Ok(())
     }
 
+    /// Adopts the apps of which nothing has survived the masters, given the registered `agents`.
+    pub(super) fn end_holds_after_total_loss(&mut self, agents: &BTreeSet<&AgentId>) {
+        let Cluster { engine, last_restore, .. } = &self.cluster;
+        if engine.holds.is_empty() || !last_restore.has_lost_all_agents(agents) {
+            return;
+        }
+
+        // An agent that is newer than the backup may have returned with tasks or volumes.
+        let is_survivor = |instance: &Instance| {
+            last_restore.is_later_than(&instance.id) && agents.contains(&instance.agent.id)
+        };
+        if self.workloads.iter().flat_map(Workload::instances).any(is_survivor) {
+            return;
+        }
+        let has_survived = |app: &App| {
+            let owner = Selector::owner_of(app);
+            let mut own =
+                self.volumes.within(&owner).filter(|volume| volume.key().project == owner);
+            own.any(|volume| agents.contains(&volume.agent().id))
+        };
+        let lost = engine.holds.iter().filter_map(|(id, hold)| {
+            let app = self.catalog.app(id)?;
+            (hold.unreadable().is_empty() && !has_survived(app)).then(|| id.clone())
+        });
+
+        let mut notes = BTreeMap::new();
+        for id in Vec::from_iter(lost) {
+            if self.adopt(&id).is_ok() {
+                notes.insert(id, "resumed, because all agents of the backup are gone".to_owned());
+            }
+        }
+        Description::Apps(notes).record(None, &self.catalog, &mut self.round);
+    }
+
     pub(super) fn discard(&mut self, id: &PathId) -> Result<(), Error> {
         if self.catalog.app(id).is_some() {
             return Err(Error::Defined(id.clone()));
@@ -153,7 +199,11 @@ impl Scheduler {
     /// Holds all apps after a restore of the masters.
     pub(super) fn hold_all(&mut self) {
         let Scheduler { round, cluster, volumes, .. } = self;
-        cluster.last_restore.begin(round.time(), &mut round.ids, &mut round.store);
+        let instances = self.workloads.iter().flat_map(Workload::instances);
+        let agents = (instances.map(|instance| &*instance.agent))
+            .chain(volumes.within(&PathId::root()).map(VolumeRecord::agent));
+        let agents = agents.map(|agent| agent.id.to_string()).collect();
+        cluster.last_restore.begin(round.time(), agents, &mut round.ids, &mut round.store);
         volumes.distrust();
         for app in self.catalog.apps(&PathId::root()) {
             hold_for_backup(&app.id, round, &mut cluster.engine);

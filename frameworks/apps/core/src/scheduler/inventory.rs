@@ -114,6 +114,10 @@ impl Scheduler {
             }
         }
 
+        if self.cluster.has_all_agents && strays.is_empty() {
+            self.end_holds_after_total_loss(&agents.keys().collect());
+        }
+
         for (id, StrayListing { tasks, agent, ports, resources }) in strays {
             let Some(agent) = agent else { continue };
             let location = Arc::new(Location { agent, ports, resources });

@@ -23,7 +23,7 @@ use crate::projects;
 use crate::steps::{Fault, Work};
 use crate::world::{Records, World, app, id, job, resident};
 
-const SAMPLES: [&str; 21] = [
+const SAMPLES: [&str; 22] = [
     include_str!("records/1.tsv"),
     include_str!("records/2.tsv"),
     include_str!("records/3.tsv"),
@@ -45,6 +45,7 @@ const SAMPLES: [&str; 21] = [
     include_str!("records/19.tsv"),
     include_str!("records/20.tsv"),
     include_str!("records/21.tsv"),
+    include_str!("records/22.tsv"),
 ];
 /// The fields that only migrations read, without their parts.
 const FORMER_FIELDS: [&str; 10] = [

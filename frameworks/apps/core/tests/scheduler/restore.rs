@@ -5,7 +5,7 @@ use mezzo_proto::v1::TaskState;
 use mezzo_types::Resources;
 use serde_json::json;
 
-use crate::cluster::ROLE;
+use crate::cluster::{ClusterExt, ROLE};
 use crate::world::{World, app, id, job, resident, with_volume};
 
 fn all_tasks(world: &World) -> Vec<String> {
@@ -44,6 +44,79 @@ fn restore_starts_and_kills_nothing_and_unchanged_apps_resume() {
     world.cluster.report(&world.ids("/same")[0], TaskState::TaskFailed);
     world.run(5.0);
     assert_eq!(world.ids("/same").len(), 2);
+}
+
+/// Returns a restored cluster with a database, a web server and a job. Its two agents are missing.
+fn restored_without_agents() -> World {
+    let schedule = job(json!({"schedule": {"cron": "0 0 29 2 *"}}), "exit");
+    let web = app("/shop/web", 2, json!({"constraints": [["hostname", "UNIQUE"]]}));
+    let mut world = World::running(2, &[resident("/shop/db", 1), web, schedule]);
+    for agent in 0..2 {
+        world.cluster.set_unreachable(agent, true);
+    }
+
+    world.restore(&world.records.clone());
+    world.run(4000.0);
+    world
+}
+
+#[test]
+fn holds_end_when_the_last_agent_of_the_backup_is_gone() {
+    let mut world = restored_without_agents();
+    world.cluster.add_agent();
+    world.cluster.mark_gone(0);
+    world.fail_over();
+    world.run(4000.0);
+    assert_eq!(world.held(), ["/job", "/shop/db", "/shop/web"]);
+
+    world.cluster.mark_gone(1);
+    world.run(10.0);
+
+    assert!(world.held().is_empty());
+    assert_eq!(world.tasks("/shop/web", |task| task.agent), [2]);
+    assert!(world.ids("/shop/db").is_empty(), "the database must not start empty");
+}
+
+#[test]
+fn holds_stay_while_an_agent_of_the_backup_survives() {
+    let mut world = restored_without_agents();
+
+    world.cluster.set_unreachable(0, false);
+    world.cluster.mark_gone(1);
+    world.run(4000.0);
+
+    assert!(world.held().contains(&"/job".to_owned()));
+}
+
+#[test]
+fn holds_stay_while_a_newer_agent_has_tasks() {
+    // The backup defines `/web`, and lacks `/new`.
+    for newer in ["/web", "/new"] {
+        let mut world = World::running(1, &[app("/web", 1, json!({}))]);
+        let backup = world.records.clone();
+        world.change(Change::RemoveApp(id("/web")));
+        world.run(5.0);
+        world.cluster.mark_gone(0);
+        world.cluster.add_agent();
+        world.put(&[app(newer, 1, json!({"cmd": "v2"}))]);
+        world.run(5.0);
+
+        world.restore(&backup);
+        world.run(4000.0);
+
+        assert!(world.held().contains(&"/web".to_owned()));
+        assert_eq!(world.commands(newer), ["v2"]);
+    }
+}
+
+#[test]
+fn group_stands_for_its_held_apps() {
+    let mut world = restored_without_agents();
+    assert_eq!(world.scheduler.adoptable(&id("/shop")), [id("/shop/db"), id("/shop/web")]);
+
+    adopt(&mut world, "/shop/db");
+    assert_eq!(world.scheduler.adoptable(&id("/shop")), [id("/shop/web")]);
+    assert_eq!(world.scheduler.adoptable(&id("/job")), [id("/job")]);
 }
 
 #[test]
