@@ -9,6 +9,7 @@
 //! | `signals`, `variables` | signal handling, and environment variables for flags |
 //! | `repair` | `mezzo master repair`, `mezzo agent repair` |
 //! | `registry` | `mezzo log`: inspection, backup and restore of the replicated log |
+//! | `key_archive` | the keys of a master's machine, beside a backup |
 //! | `masters_backup` | `mezzo backup masters`: such backups in a bucket |
 //! | `certs`, `secret` | `mezzo certs`, `mezzo hash-secret` |
 //! | `doctor` | `mezzo doctor`, the checks of this machine |
@@ -19,6 +20,7 @@ pub(crate) mod dev;
 mod dev_owners;
 mod dev_ports;
 pub(crate) mod doctor;
+mod key_archive;
 pub(crate) mod master;
 pub(crate) mod masters_backup;
 pub(crate) mod registry;

@@ -35,7 +35,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use mezzo_authorization::CLUSTER_ACLS;
-use mezzo_enrollment::{DEFAULT_LIFETIME, Holder, TokenKind};
+use mezzo_enrollment::{DEFAULT_LIFETIME, Holder, Machine, Subject, TokenKind};
 
 use self::config_dir::{ConfigDir, Origin, Record};
 pub(crate) use self::daemon::Daemon;
@@ -120,7 +120,15 @@ pub(super) async fn init(arguments: InitArguments) -> Result<(), Failure> {
         Some(record) => return Err(record.conflict("a cluster")),
         None => {
             let lifetime = certificate_lifetime.unwrap_or(DEFAULT_LIFETIME);
-            create_cluster(&config, &node, lifetime, &network.resolve(&node, &checks)?)?
+            // The registry of a restored cluster has its network and its users.
+            let is_restored = check_restored_keys(&config, &node)?;
+            let network = if is_restored && network == NetworkFlags::default() {
+                Settings::new()
+            } else {
+                network.resolve(&node, &checks)?
+            };
+            let origin = Origin::Init { has_printed_tokens: is_restored };
+            create_cluster(&config, &node, origin, lifetime, &network)?
         }
     };
 
@@ -138,9 +146,35 @@ pub(super) async fn init(arguments: InitArguments) -> Result<(), Failure> {
     start.run(&config, &node, announce).await
 }
 
+/// Returns whether the machine has the keys of a master that has run before. Fails if they belong
+/// to another address.
+fn check_restored_keys(config: &ConfigDir, node: &Node) -> Result<bool, Failure> {
+    let master = config.identity(Holder::Master);
+    if !master.is_enrolled() || master.is_new_cluster() {
+        return Ok(false);
+    }
+
+    let Subject { name, hosts, .. } = master.enrollment()?.subject;
+    let former = Machine { name, hosts };
+    if former.has_address(&node.master_address()) {
+        return Ok(true);
+    }
+    let message = format!(
+        "the keys in {} belong to the master {}, and this machine is {}",
+        master.path().display(),
+        former.hosts.join(", "),
+        node.hostname
+    );
+    Err(Failure::new(message).hint(
+        "give this machine that address; or move --config-dir and the work directory away, and \
+         restore a snapshot with the keys for this address",
+    ))
+}
+
 fn create_cluster(
     config: &ConfigDir,
     node: &Node,
+    origin: Origin,
     lifetime: Duration,
     network: &Settings,
 ) -> Result<Record, Failure> {
@@ -152,12 +186,7 @@ fn create_cluster(
     let identities = config.create_identities(node)?;
     mezzo_enrollment::init(&node.names(), &node.master_address(), lifetime, &identities)?;
     let ca = config.identity(Holder::Master).ca()?.fingerprint();
-    let record = Record {
-        ca,
-        node: node.clone(),
-        origin: Origin::Init { has_printed_tokens: false },
-        reset: None,
-    };
+    let record = Record { ca, node: node.clone(), origin, reset: None };
     configure(config, &record, CLUSTER_ACLS, &[], network)?;
     Ok(record)
 }

@@ -1,7 +1,7 @@
 //! `mezzo backup masters`: sends the masters' state to a bucket.
 //!
-//! The state lets its holder pose as a master. It therefore passes through no task, and the
-//! storage's keys stay in a file of root on this machine.
+//! A snapshot has the state and this machine's keys, and lets its holder pose as a master. It
+//! therefore passes through no task, and the storage's keys stay in a file of root on this machine.
 //!
 //! - `settings`: that file
 //! - `archive`: the snapshots in the bucket
@@ -11,7 +11,7 @@ mod archive;
 mod settings;
 mod timer;
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use hyper::Method;
@@ -24,15 +24,16 @@ use mezzo_restic::Source;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use self::archive::Archive;
+use self::archive::{Archive, MasterKeys};
 pub(crate) use self::settings::SETTINGS_FILE;
-use self::settings::{Settings, create_directory};
+use self::settings::{Settings, create_directory, file_failure};
 use crate::arguments::values::positive_duration;
 use crate::arguments::{DEFAULT_MASTER, Global};
 use crate::backup::{PendingPassword, StorageFlags, read_secret_key};
 use crate::client::context::renew_certificate;
 use crate::client::local_machine::DEFAULT_CONFIG_DIR;
 use crate::client::scheduler::Client;
+use crate::daemon::key_archive;
 use crate::daemon::registry::backup::fetch;
 use crate::output::failure::{Failure, note, warn};
 use crate::output::findings::in_time;
@@ -40,8 +41,6 @@ use crate::output::{self, Format, Row, api_json, print_text};
 
 /// Lets two runs of the hourly timer fail.
 const DEFAULT_MAX_AGE: Duration = Duration::from_hours(3);
-/// The plain count keeps the next run from replacing a manual backup of the same hour.
-const DEFAULT_KEEP: &str = "24,24h,7d,4w";
 /// Name of the [`PendingPassword`] in the cache directory. The settings have the password before it
 /// encrypts a backup.
 const PENDING_PASSWORD_FILE: &str = "new-password";
@@ -79,7 +78,7 @@ enum MastersCommand {
     /// List the snapshots.
     #[command(alias = "list")]
     Ls,
-    /// Write a snapshot to a file for `mezzo log restore`.
+    /// Write a snapshot to FILE, and the cluster's keys to FILE.keys, for `mezzo log restore`.
     Download {
         /// Backup file to write. An existing file is replaced.
         file: PathBuf,
@@ -111,7 +110,7 @@ struct SetArguments {
     storage: StorageFlags,
 
     /// Snapshots to keep: a number of the latest, and one for each recent hour, day or week
-    /// [default: the current setting, or else 24,24h,7d,4w]
+    /// [default: the current setting, that of the latest snapshot, or else 24,24h,7d,4w]
     #[arg(long, value_name = "LIST")]
     keep: Option<Keep>,
 
@@ -151,7 +150,7 @@ impl Row for StorageRow {
 
 pub(crate) async fn run(global: &Global, arguments: MastersArguments) -> Result<(), Failure> {
     let MastersArguments { command, config_dir, cache_dir } = arguments;
-    let machine = Machine { global: as_administrator(global, &config_dir), config_dir, cache_dir };
+    let machine = Machine::new(global, config_dir, cache_dir);
 
     match command {
         MastersCommand::Storage(StorageCommand::Set(flags)) => machine.set_storage(*flags).await,
@@ -172,26 +171,32 @@ pub(crate) async fn run(global: &Global, arguments: MastersArguments) -> Result<
     }
 }
 
-/// Uses root's certificate from `mezzo cluster init` or `join`, unless the flags name the masters.
-/// A context would not do, because root may select another cluster at any time.
-fn as_administrator(global: &Global, config_dir: &Path) -> Global {
-    let mut global = global.clone();
-    let admin = Directory::new(config_dir.join("admin"));
-    if admin.is_enrolled() && global.master == DEFAULT_MASTER {
-        global.master = Directory::new(config_dir.join("master")).master_flag();
-        global.identity = admin.identity_flags();
-    }
-    global
-}
-
 /// This machine's directories, and its connection to the cluster.
 struct Machine {
     global: Global,
     config_dir: PathBuf,
     cache_dir: PathBuf,
+    /// True if `config_dir` has the key of the cluster that `global` connects to.
+    has_keys: bool,
 }
 
 impl Machine {
+    /// Uses root's certificate from `mezzo cluster init` or `join`, unless the flags name the
+    /// masters. A context would not do, because root may select another cluster at any time.
+    fn new(global: &Global, config_dir: PathBuf, cache_dir: PathBuf) -> Machine {
+        let mut global = global.clone();
+        let admin = Directory::new(config_dir.join("admin"));
+        let master = key_archive::master_in(&config_dir);
+
+        let is_own_cluster = admin.is_enrolled() && global.master == DEFAULT_MASTER;
+        if is_own_cluster {
+            global.master = master.master_flag();
+            global.identity = admin.identity_flags();
+        }
+        let has_keys = is_own_cluster && master.ca_key_path().exists();
+        Machine { global, config_dir, cache_dir, has_keys }
+    }
+
     fn settings(&self) -> Result<Settings, Failure> {
         Settings::read(&self.config_dir)?.ok_or_else(|| {
             Failure::new("this machine has no storage for the masters' state")
@@ -221,23 +226,24 @@ impl Machine {
 
         create_directory(&self.cache_dir)?;
         let pending = PendingPassword::at(self.cache_dir.join(PENDING_PASSWORD_FILE));
-        let keep = match flags.keep.or(current.map(|current| current.keep)) {
-            Some(keep) => keep,
-            None => DEFAULT_KEEP.parse::<Keep>().map_err(|error| Failure::of(&error))?,
-        };
+        let keep = flags.keep.or(current.map(|current| current.keep));
         let max_age = flags.max_age.or(current.map(|current| current.max_age_seconds.0));
         let restic = flags.restic.map(|source| source.to_string());
-        let settings = Settings {
+        let mut settings = Settings {
             storage,
             secret_key: read_secret_key().await?,
             password: known_password.map_or_else(|| pending.read_or_generate(), Ok)?,
-            keep,
+            keep: keep.unwrap_or(Keep::FREQUENT),
             max_age_seconds: Seconds(max_age.unwrap_or(DEFAULT_MAX_AGE)),
             restic: restic.or_else(|| current?.restic.clone()),
         };
 
         let archive = Archive::open(&settings, &self.cache_dir).await?;
         archive.test()?;
+        // The default of a new machine must not expire the snapshots that the cluster has kept.
+        if keep.is_none() {
+            settings.keep = archive.latest_keep()?.unwrap_or(settings.keep);
+        }
         settings.write(&self.config_dir)?;
 
         let is_unseen = pending.read()?.is_some_and(|password| password == settings.password);
@@ -249,10 +255,9 @@ impl Machine {
         if is_unseen {
             warn("keep the printed password outside the cluster; the backups need it");
         }
-        note(&format!(
-            "the backups lack the CA's key; also keep a copy of {} outside the cluster",
-            self.config_dir.display()
-        ));
+        if self.has_keys {
+            note("the backups have the cluster's keys, so their password gives full access");
+        }
         timer::start(&self.config_dir)?;
 
         // Until the scheduler has heard of a backup, it cannot report that backups are overdue.
@@ -303,15 +308,26 @@ impl Machine {
     /// Returns the failure of the cleanup, which leaves the new backup usable.
     async fn back_up(&self, settings: &Settings) -> Result<Option<Failure>, Failure> {
         let archive = Archive::open(settings, &self.cache_dir).await?;
-        let file = archive.scratch_path();
-        let header = fetch(&self.global, &file).await?;
-        let id = archive.upload(&file, &header.cluster_id)?;
+        let header = fetch(&self.global, &archive.scratch_path()).await?;
+
+        let keys = self.has_keys.then(|| self.keys()).transpose()?;
+        let id = archive.upload(&header.cluster_id, settings.keep, keys.as_ref())?;
+        if keys.is_none() {
+            note("the backup lacks the masters' keys; keep a copy of them outside the cluster");
+        }
 
         note(&format!(
             "stored the snapshot {id} in {}: cluster {} up to log entry {}",
             settings.storage, header.cluster_id, header.index
         ));
         Ok(archive.remove_expired(&header.cluster_id, settings.keep).err())
+    }
+
+    fn keys(&self) -> Result<MasterKeys, Failure> {
+        let subject = key_archive::master_in(&self.config_dir).enrollment()?.subject;
+        let archive = key_archive::pack(&self.config_dir);
+        let archive = archive.map_err(|error| file_failure("read", &self.config_dir, &error))?;
+        Ok(MasterKeys { address: subject.hosts.join("/"), archive })
     }
 
     /// A failure is only a warning, because a cluster need not have an app scheduler.

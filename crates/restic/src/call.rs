@@ -3,7 +3,7 @@
 use std::ffi::OsString;
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStderr, ChildStdout, Command, Stdio};
 use std::thread;
 use std::time::Instant;
@@ -26,13 +26,14 @@ pub(crate) struct Call {
     arguments: Vec<OsString>,
     stall: &'static str,
     input: Option<File>,
+    directory: Option<PathBuf>,
 }
 
 impl Call {
     /// Returns a call that makes only small requests.
     pub(crate) fn query(arguments: &[&str]) -> Call {
         let arguments = arguments.iter().map(OsString::from).collect();
-        Call { arguments, stall: QUERY_STALL, input: None }
+        Call { arguments, stall: QUERY_STALL, input: None, directory: None }
     }
 
     /// Returns a call that sends or receives packs.
@@ -52,6 +53,11 @@ impl Call {
 
     pub(crate) fn input(self, file: File) -> Call {
         Call { input: Some(file), ..self }
+    }
+
+    /// Sets the working directory.
+    pub(crate) fn directory(self, path: &Path) -> Call {
+        Call { directory: Some(path.to_owned()), ..self }
     }
 
     /// Appends the call to `command`, and runs it. `read` gets the standard output. The standard
@@ -94,6 +100,9 @@ impl Call {
             Some(file) => Stdio::from(file.try_clone()?),
             None => Stdio::null(),
         };
+        if let Some(directory) = &self.directory {
+            command.current_dir(directory);
+        }
         command.arg(format!("--stuck-request-timeout={}", self.stall)).args(&self.arguments);
         let mut child =
             command.stdin(input).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;

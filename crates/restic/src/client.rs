@@ -1,7 +1,7 @@
 //! restic's commands for one repository.
 
-use std::fs::File;
 use std::io::{self, BufRead, Read, Write};
+use std::path::Path;
 use std::thread;
 use std::time::Duration;
 
@@ -134,29 +134,33 @@ impl<'a> Client<'a> {
         Ok(Summary { incomplete: remarks.unreadable_file, ..summary })
     }
 
-    /// Makes a snapshot with one file, `name`. Reads `content` from its current offset, and fails
-    /// if it is empty. A tag must not contain a comma.
-    pub fn save_file(
+    /// Makes a snapshot whose root has the files `names` of `directory`. The paths that the
+    /// [`Restic`] has got must be absolute. A tag must not contain a comma.
+    pub fn save_files(
         &self,
-        name: &str,
-        content: File,
+        directory: &Path,
+        names: &[&str],
         tags: &[String],
     ) -> Result<Summary, StepError> {
-        let call = Call::transfer(&["backup", "--quiet", "--force", "--stdin"]);
-        let call = call.options("--stdin-filename", [name]).options("--tag", tags).input(content);
-
-        let (summary, remarks) = self.run_locked(&call, parse::<Summary>)?;
-        remarks.unreadable_file.map_or(Ok(summary), Err)
+        let call = Call::transfer(&["backup", "--quiet", "--force"]).options("--tag", tags);
+        self.save(&call.arguments(names).directory(directory))
     }
 
-    /// Like [`save_file`](Self::save_file), for content in memory.
+    /// Makes a snapshot with one file, `name`. Fails if `content` is empty.
     pub fn save_bytes(
         &self,
         name: &str,
         content: &[u8],
         tags: &[String],
     ) -> Result<Summary, StepError> {
-        self.save_file(name, self.restic.scratch_file(content)?.into_file(), tags)
+        let input = self.restic.scratch_file(content)?.into_file();
+        let call = Call::transfer(&["backup", "--quiet", "--force", "--stdin"]);
+        self.save(&call.options("--stdin-filename", [name]).options("--tag", tags).input(input))
+    }
+
+    fn save(&self, call: &Call) -> Result<Summary, StepError> {
+        let (summary, remarks) = self.run_locked(call, parse::<Summary>)?;
+        remarks.unreadable_file.map_or(Ok(summary), Err)
     }
 
     /// Copies the file `name` of a snapshot to `output`. After a failure, `output` may have a part.

@@ -8,6 +8,8 @@ use mezzo_tests_harness::{BackupTools, JoinedCluster, Machine, S3Server, retry};
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
+use super::fixture::{Fixture, SMALL_LEDGERS};
+
 const RUN: [&str; 3] = ["backup", "masters", "run"];
 
 fn supply(machine: &mut Machine, tools: &BackupTools) {
@@ -33,7 +35,7 @@ fn assert_contains(text: &str, part: &str) {
 }
 
 #[test]
-fn state_reaches_the_bucket_and_returns_with_only_the_password_and_the_keys() -> Result<()> {
+fn state_reaches_the_bucket_and_returns_with_only_the_password() -> Result<()> {
     let tools = BackupTools::install()?;
     let mut cluster = JoinedCluster::init(&[])?;
     let mut spare = cluster.machine()?;
@@ -69,19 +71,71 @@ fn state_reaches_the_bucket_and_returns_with_only_the_password_and_the_keys() ->
     master.restart_daemon("app-scheduler", Signal::SIGKILL)?;
     assert_contains(&verdict(master)?, "warning the latest backup");
 
-    // All masters lose their state, and a machine outside the cluster fetches it.
+    // All masters lose their state and their keys, and a machine outside the cluster fetches both.
     master.stop()?;
     fs::remove_dir_all(master.master_work_dir())?;
-    fs::remove_file(master.directory().join("contexts.yaml"))?;
+    master.script("rm -r etc contexts.yaml")?;
     assert_contains(&format!("{:#}", spare.script(&set).unwrap_err()), "pass --password-file");
     fs::write(spare.directory().join("password"), password)?;
     spare
         .script(&format!("{set} --password-file password; mezzo backup masters download state"))?;
+    assert_eq!(spare.object(&["backup", "masters", "storage", "show"])?["keep"], "1");
+    assert_eq!(spare.directory().join("state.keys").metadata()?.mode() & 0o777, 0o600);
 
     let file = spare.directory().join("state");
     let work_dir = master.master_work_dir();
-    master.script(&format!("mezzo log restore {file:?} --work-dir {work_dir:?}"))?;
-    master.start_again()?;
+    let report = master.script(&format!("mezzo log restore {file:?} --work-dir {work_dir:?}"))?;
+    assert_contains(&report, &master.ip().to_string());
+    let spare_dir = spare.master_work_dir();
+    spare.script(&format!("mezzo log restore state --work-dir {spare_dir:?}"))?;
+    let refusal = format!("{:#}", spare.start(&["cluster", "init"]).unwrap_err());
+    assert_contains(&refusal, "give this machine that address");
+
+    assert!(!master.start(&["cluster", "init"])?.contains("mezzo login"), "`admin` is added again");
     assert_contains(&retry("the restored apps", || master.run(&["app", "ls"]))?, "kept");
     Ok(())
+}
+
+/// The backup comes from a master that has joined, and whose token is used up.
+#[test]
+fn project_returns_after_the_loss_of_all_machines_without_an_adoption() -> Result<()> {
+    Fixture::with(1, |fixture| {
+        fixture.set_storage()?;
+        fixture.deploy(SMALL_LEDGERS)?;
+        fixture.run("app backup books --wait")?;
+
+        let mut master = fixture.cluster.add_master()?;
+        supply(&mut master, &BackupTools::install()?);
+        let set = fixture.s3.storage_command("masters");
+        let set = set.replace("backup storage", "backup masters storage");
+        master.script(&format!("{set} > password"))?;
+
+        let mut agent = fixture.agents.remove(0);
+        agent.power_off()?;
+        fixture.cluster.first.power_off()?;
+        master.kill();
+        let work_dir = master.master_work_dir();
+        master.script(&format!(
+            "rm -rf etc contexts.yaml {work_dir:?}; {set} --password-file password; \
+             mezzo backup masters download state; mezzo log restore state --work-dir {work_dir:?}"
+        ))?;
+        master.start(&["cluster", "init"])?;
+        master.run(&["users", "admit"])?;
+        fixture.cluster.first = master;
+
+        let machine = fixture.cluster.machine()?;
+        fixture.add_agent(machine)?;
+        let operator = fixture.operator();
+        let adoption = ["app", "adopt", "/shop/books", "--dry-run"];
+        let plan = retry("the plan", || operator.run(&adoption))?;
+        for service in SMALL_LEDGERS {
+            assert_contains(&plan, &format!("/shop/books/{service}: end the hold"));
+        }
+
+        operator.run(&["mark-agent-gone", &agent.ip().to_string(), "--delete-data"])?;
+        let refusal = retry("the end of the holds", || operator.error_of(&adoption))?;
+        assert_contains(&refusal, "is not held");
+        operator.run(&["app", "restore", "/shop/books", "--role", "shop", "--wait"])?;
+        fixture.ledgers("books", SMALL_LEDGERS).map(drop)
+    })
 }

@@ -1,22 +1,29 @@
 //! The snapshots of the masters' state in a storage.
 
 use std::fs::{self, DirBuilder, File, TryLockError};
-use std::io;
+use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
-use std::path::{Path, PathBuf};
+use std::path::{self, Path, PathBuf};
 
 use mezzo_apps_model::Timestamp;
+use mezzo_atomic_file::Draft;
 use mezzo_backups::{ErrorKind, Keep, Repository, StepError};
 use mezzo_restic::{Client, Restic, Source, StoredSnapshot};
 use serde::Serialize;
 
 use super::settings::{Settings, create_directory, file_failure};
+use crate::daemon::key_archive;
 use crate::daemon::registry::backup::write_verified;
 use crate::output::failure::{Failure, note, warn};
 use crate::output::{Row, print_text};
 
-/// Name of the only file of a snapshot.
 const STATE_FILE: &str = "masters.backup";
+/// Name of the [`key_archive`] in a snapshot that has a [`KEYS_TAG`].
+const KEYS_FILE: &str = "keys.tar";
+/// Start of the tag that names the address for which a snapshot's keys are valid.
+const KEYS_TAG: &str = "mezzo-keys=";
+/// Start of the tag with the retention at a snapshot's time. A tag has `+` for each comma.
+const KEEP_TAG: &str = "mezzo-keep=";
 /// Start of the tag that names a snapshot's cluster.
 const CLUSTER_TAG: &str = "mezzo-cluster=";
 /// Number of digits of an id that restic shows too.
@@ -31,16 +38,28 @@ pub(super) struct Snapshot {
     /// The machine that has sent the snapshot.
     host: String,
     bytes: u64,
+    /// The address of the master whose keys the snapshot has, if it has keys.
+    keys_for: Option<String>,
+    #[serde(skip)]
+    keep: Option<Keep>,
+}
+
+/// The [`key_archive`] of a master.
+pub(super) struct MasterKeys {
+    pub(super) address: String,
+    pub(super) archive: Vec<u8>,
 }
 
 impl Snapshot {
     /// Returns `None` for the test files of `storage set`, and the snapshots of other programs.
     fn of(stored: StoredSnapshot) -> Option<Snapshot> {
-        let cluster = stored.tags.iter().find_map(|tag| tag.strip_prefix(CLUSTER_TAG))?.to_owned();
+        let tag = |start| stored.tags.iter().find_map(|tag| tag.strip_prefix(start));
         Some(Snapshot {
+            cluster: tag(CLUSTER_TAG)?.to_owned(),
+            keys_for: tag(KEYS_TAG).map(str::to_owned),
+            keep: tag(KEEP_TAG).and_then(|keep| keep.replace('+', ",").parse().ok()),
             id: stored.id,
             time: Timestamp::from_unix_ms(stored.time.as_millisecond()),
-            cluster,
             host: stored.hostname,
             bytes: stored.bytes,
         })
@@ -52,11 +71,14 @@ impl Snapshot {
 }
 
 impl Row for Snapshot {
-    const HEADINGS: &'static [&'static str] = &["ID", "TIME", "CLUSTER", "HOST", "SIZE"];
+    const HEADINGS: &'static [&'static str] =
+        &["ID", "TIME", "CLUSTER", "HOST", "SIZE", "KEYS FOR"];
 
     fn cells(&self) -> Vec<String> {
         let size = mezzo_text::bytes(self.bytes);
-        vec![short(&self.id), self.time.to_string(), self.cluster.clone(), self.host.clone(), size]
+        let keys_for = self.keys_for.as_deref().unwrap_or("-").to_owned();
+        let Snapshot { id, time, cluster, host, .. } = self;
+        vec![short(id), time.to_string(), cluster.clone(), host.clone(), size, keys_for]
     }
 }
 
@@ -70,13 +92,14 @@ impl Archive {
     /// Installs restic if necessary. Waits while another command of this machine uses `cache_dir`.
     pub(super) async fn open(settings: &Settings, cache_dir: &Path) -> Result<Archive, Failure> {
         create_directory(cache_dir)?;
+        let cache_dir = &path::absolute(cache_dir)?;
         let scratch = Scratch::create(cache_dir)
             .map_err(|error| file_failure("use the directory", cache_dir, &error))?;
 
         let source = settings.restic.as_deref().map(str::parse::<Source>).transpose();
         let source = source.map_err(|error| Failure::from_error("invalid --restic", &error))?;
         let program = source.unwrap_or_default().install(cache_dir).await;
-        let program = program.map_err(|error| Failure::of(&error))?;
+        let program = path::absolute(program.map_err(|error| Failure::of(&error))?)?;
 
         let Settings { storage, secret_key, password, .. } = settings;
         let restic = Restic::new(&program, storage, secret_key, password, &scratch.path);
@@ -102,17 +125,44 @@ impl Archive {
         Ok(list.snapshots.into_iter().filter_map(Snapshot::of).collect())
     }
 
-    /// Stores a backup file, reads it back, and returns the short id of its snapshot.
-    pub(super) fn upload(&self, path: &Path, cluster: &str) -> Result<String, Failure> {
-        let file = File::open(path).map_err(|error| file_failure("read", path, &error))?;
-        let tags = [format!("{CLUSTER_TAG}{cluster}")];
-        let summary = self.client().save_file(STATE_FILE, file, &tags).map_err(step_failure)?;
+    /// Returns the retention with which the latest snapshot was made, if that is known.
+    pub(super) fn latest_keep(&self) -> Result<Option<Keep>, Failure> {
+        Ok(self.list()?.into_iter().rev().find_map(|snapshot| snapshot.keep))
+    }
+
+    /// Stores the file at [`scratch_path`](Self::scratch_path) and the archive of the `keys`, reads
+    /// both back, and returns the short id of their snapshot.
+    pub(super) fn upload(
+        &self,
+        cluster: &str,
+        keep: Keep,
+        keys: Option<&MasterKeys>,
+    ) -> Result<String, Failure> {
+        let mut names = vec![STATE_FILE];
+        let mut tags =
+            vec![format!("{CLUSTER_TAG}{cluster}"), format!("{KEEP_TAG}{keep}").replace(',', "+")];
+        if let Some(keys) = keys {
+            write_private(&self.scratch.path.join(KEYS_FILE), &keys.archive)?;
+            names.push(KEYS_FILE);
+            tags.push(format!("{KEYS_TAG}{}", keys.address));
+        }
+        let summary = self.client().save_files(&self.scratch.path, &names, &tags);
+        let id = summary.map_err(step_failure)?.snapshot_id;
 
         // restic does not upload the data that the repository lists already, even if it is damaged.
         write_verified(&self.scratch.path.join("copy"), |copy| {
-            self.client().read_file(&summary.snapshot_id, STATE_FILE, copy).map_err(step_failure)
+            self.client().read_file(&id, STATE_FILE, copy).map_err(step_failure)
         })?;
-        Ok(short(&summary.snapshot_id))
+        if keys.is_some() {
+            self.read_keys(&id)?;
+        }
+        Ok(short(&id))
+    }
+
+    fn read_keys(&self, id: &str) -> Result<Vec<u8>, Failure> {
+        let mut keys = Vec::new();
+        self.client().read_file(id, KEYS_FILE, &mut keys).map_err(step_failure)?;
+        Ok(keys)
     }
 
     pub(super) fn remove_expired(&self, cluster: &str, keep: Keep) -> Result<(), Failure> {
@@ -126,17 +176,31 @@ impl Archive {
         removed.map_err(|error| Failure::from_error("could not remove expired snapshots", &error))
     }
 
-    /// Writes a snapshot to `path`, which appears only once its checksum is verified.
+    /// Writes a snapshot to `path`, which appears only once its checksum is verified, and the
+    /// snapshot's keys beside it.
     pub(super) fn download(&self, id: Option<&str>, path: &Path) -> Result<(), Failure> {
         let snapshots = self.list()?;
         let snapshot = select(&snapshots, id)?;
+        let keys = snapshot.keys_for.as_ref().map(|_| self.read_keys(&snapshot.id)).transpose()?;
         let header = write_verified(path, |file| {
             self.client().read_file(&snapshot.id, STATE_FILE, file).map_err(step_failure)
         })?;
 
+        let keys_path = key_archive::path_beside(path);
+        let about_keys = if let Some(keys) = keys {
+            write_private(&keys_path, &keys)?;
+            format!(
+                "wrote {}: the keys, which give full access to the cluster",
+                keys_path.display()
+            )
+        } else {
+            "this snapshot has no keys, so the restore needs your own copy of them".to_owned()
+        };
+
         let path = path.display();
         print_text(&format!(
             "wrote {path}: a backup of cluster {} up to log entry {}, from {}\n\
+             {about_keys}\n\
              next: `mezzo log restore {path} --work-dir DIR`\n",
             header.cluster_id, header.index, snapshot.time
         ))
@@ -179,6 +243,15 @@ fn select<'a>(snapshots: &'a [Snapshot], id: Option<&str>) -> Result<&'a Snapsho
         return Err(refusal("the storage has the backups of several clusters".to_owned()));
     }
     Ok(latest)
+}
+
+fn write_private(path: &Path, content: &[u8]) -> Result<(), Failure> {
+    let write = || {
+        let mut draft = Draft::at(&path.with_added_extension("unfinished"), 0o600)?;
+        draft.write_all(content)?;
+        draft.commit(path)
+    };
+    write().map_err(|error| file_failure("write", path, &error))
 }
 
 fn short(id: &str) -> String {
@@ -239,6 +312,8 @@ mod tests {
             cluster: cluster.to_owned(),
             host: String::new(),
             bytes: 0,
+            keys_for: None,
+            keep: None,
         };
         [("a1", "lost", 1), ("a2", "lost", 2), ("b1", "new", 3), ("b2", "new", 4)]
             .map(snapshot)

@@ -1,5 +1,6 @@
 //! `mezzo log backup` and `mezzo log restore`.
 
+use std::fs::File;
 use std::io::{BufWriter, Write};
 use std::path::{Path, PathBuf};
 
@@ -9,7 +10,8 @@ use mezzo_master::{Backup, BackupHeader, RestoreError, Restored};
 
 use crate::arguments::Global;
 use crate::client::local_machine::DEFAULT_CONFIG_DIR;
-use crate::cluster::{Daemon, SavedKeys, print_admitted};
+use crate::cluster::{SavedKeys, print_admitted};
+use crate::daemon::key_archive::{self, UnpackedKeys};
 use crate::output::failure::Failure;
 use crate::output::print_text;
 
@@ -105,18 +107,48 @@ pub(crate) struct KeyFlags {
 }
 
 impl KeyFlags {
-    fn file_to_check(&self) -> Option<PathBuf> {
+    /// Returns the keys that were downloaded with `backup`, unless the user has another key.
+    fn unpack_keys(&self, backup: &Path) -> Result<Option<UnpackedKeys>, Failure> {
+        let path = key_archive::path_beside(backup);
+        let has_key = self.secrets_key.is_some() || self.master_directory().ca_key_path().exists();
+        if has_key || self.without_secrets_key || !path.exists() {
+            return Ok(None);
+        }
+
+        let keys = File::open(&path).and_then(|file| UnpackedKeys::new(file, &self.config_dir));
+        keys.map(Some).map_err(|error| {
+            let [path, target] = [&path, &self.config_dir].map(|path| path.display());
+            Failure::from_error(format!("could not unpack {path} in {target}"), &error)
+                .hint("run this command as root; if the file is damaged, download it again")
+        })
+    }
+
+    fn file_to_check(&self, unpacked: Option<&UnpackedKeys>) -> Option<PathBuf> {
         if self.without_secrets_key {
             return None;
         }
-        Some(self.secrets_key.clone().unwrap_or_else(|| self.master_directory().ca_key_path()))
+        let master = unpacked.map_or_else(|| self.master_directory(), UnpackedKeys::master);
+        Some(self.secrets_key.clone().unwrap_or_else(|| master.ca_key_path()))
     }
 
     fn master_directory(&self) -> Directory {
-        Directory::new(self.config_dir.join(Daemon::Master.name()))
+        key_archive::master_in(&self.config_dir)
     }
 
-    fn advice(&self) -> String {
+    fn advice(&self, backup: &Path) -> String {
+        let archive = key_archive::path_beside(backup);
+        if archive.exists()
+            && self.secrets_key.is_none()
+            && self.master_directory().ca_key_path().exists()
+        {
+            return format!(
+                "this machine has the keys of another cluster; run `mezzo cluster reset`, move {} \
+                 away, and repeat this command, which then uses {}",
+                self.config_dir.display(),
+                archive.display()
+            );
+        }
+
         let general = "pass the masters' key file or ca-key.pem with --secrets-key FILE; if the key \
                        is lost, pass --without-secrets-key";
         match SavedKeys::latest(&self.config_dir) {
@@ -133,10 +165,12 @@ impl KeyFlags {
 }
 
 pub(super) fn restore(file: &Path, work_dir: &Path, key: &KeyFlags) -> Result<(), Failure> {
-    let restored = mezzo_master::restore(file, work_dir, key.file_to_check().as_deref());
+    let unpacked = key.unpack_keys(file)?;
+    let key_file = key.file_to_check(unpacked.as_ref());
+    let restored = mezzo_master::restore(file, work_dir, key_file.as_deref());
     let restored = restored.map_err(|error| match error {
         RestoreError::NoKey(_) | RestoreError::WrongKey(_) => {
-            Failure::of(&error).hint(key.advice())
+            Failure::of(&error).hint(key.advice(file))
         }
         _ => Failure::of(&error),
     })?;
@@ -150,6 +184,9 @@ pub(super) fn restore(file: &Path, work_dir: &Path, key: &KeyFlags) -> Result<()
     ))?;
     print_admitted(&admitted)?;
 
+    if let Some(keys) = unpacked {
+        return install_keys(keys, file, &key.config_dir);
+    }
     if key.secrets_key.is_none() && key.master_directory().is_enrolled() {
         return print_text(
             "next: start the master; after a reset, run `mezzo cluster init` with the earlier flags\n\
@@ -163,5 +200,23 @@ pub(super) fn restore(file: &Path, work_dir: &Path, key: &KeyFlags) -> Result<()
     print_text(&format!(
         "next: `mezzo master --work-dir {dir}{key_flag}`, without --initial-cluster\n\
          then, on each other host, with an empty work directory: `mezzo master join HOST:PORT`\n"
+    ))
+}
+
+/// Makes this machine the successor of the master that has made `backup`.
+fn install_keys(keys: UnpackedKeys, backup: &Path, config_dir: &Path) -> Result<(), Failure> {
+    let archive = key_archive::path_beside(backup);
+    let [archive, target] = [&archive, config_dir].map(Path::display);
+    let hosts = keys.master().enrollment()?.subject.hosts.join(", ");
+
+    keys.install().map_err(|error| {
+        Failure::from_error(format!("could not put the keys into {target}"), &error)
+            .hint(format!("the state is restored; run `tar -C {target} -xf {archive}`"))
+    })?;
+    print_text(&format!(
+        "put the keys into {target}; they are valid for {hosts}\n\
+         next: delete {archive}, give this machine that address, and run `mezzo cluster init` with \
+         the lost master's flags\n\
+         then reset each other master, and join it again\n"
     ))
 }
