@@ -126,7 +126,7 @@ impl<'a> Creation<'a> {
 
     pub fn ban(&self, round: &Round, last_restore: &LastRestore, volumes: &Volumes) -> Option<Ban> {
         let refusal = self.set.volumes.iter().find_map(|key| volumes.check_creation(key).err());
-        if let Some(refusal) = refusal {
+        if let Some(refusal) = refusal.or_else(|| self.set.split(volumes)) {
             Some(Ban::Refusal(refusal))
         } else if last_restore.lacks_agents() {
             Some(Ban::Restore)

@@ -175,7 +175,7 @@ impl ProjectSets {
         for mut set in VolumeSet::all(self.users.values().flat_map(User::members)) {
             // An earlier release can connect volumes on different agents, for example through an
             // index that it never had. It must not draw new volumes away from their users.
-            if set.is_split(volumes) {
+            if set.split(volumes).is_some() {
                 set.members.retain(|(app, _)| self.is_newest(app));
                 sets.extend(VolumeSet::all(set.members));
             } else {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use mezzo_apps_model::{App, VolumeKey};
-use mezzo_apps_volumes::{VolumeRefusal, VolumeTable};
+use mezzo_apps_volumes::{VolumeRecord, VolumeRefusal, VolumeTable};
 use mezzo_toolkit::AgentProfile;
 
 /// Volumes that must be on one agent.
@@ -48,17 +48,19 @@ impl VolumeSet {
 
     /// Returns the set's agent; `None` if the set has no volume yet.
     pub fn volume_agent<'a>(&self, volumes: &'a VolumeTable) -> Option<&'a AgentProfile> {
-        self.agents(volumes).next()
+        self.existing(volumes).next().map(VolumeRecord::agent)
     }
 
-    /// Returns whether the existing volumes are on several agents.
-    pub fn is_split(&self, volumes: &VolumeTable) -> bool {
-        let mut agents = self.agents(volumes);
-        agents.next().is_some_and(|volume_agent| agents.any(|other| other.id != volume_agent.id))
+    /// Returns a refusal if the existing volumes are on several agents.
+    pub fn split(&self, volumes: &VolumeTable) -> Option<VolumeRefusal> {
+        let mut existing = self.existing(volumes);
+        let first = existing.next()?;
+        let other = existing.find(|other| other.agent().id != first.agent().id)?;
+        Some(VolumeRefusal::Split(first.key().clone(), other.key().clone()))
     }
 
-    fn agents<'a>(&self, volumes: &'a VolumeTable) -> impl Iterator<Item = &'a AgentProfile> {
-        self.volumes.iter().filter_map(|key| volumes.current(key)).map(|volume| volume.agent())
+    fn existing<'a>(&self, volumes: &'a VolumeTable) -> impl Iterator<Item = &'a VolumeRecord> {
+        self.volumes.iter().filter_map(|key| volumes.current(key))
     }
 
     /// Returns the reason why the records cannot tell which volumes the set has.

@@ -88,7 +88,7 @@ fn check_users(
     }
 
     let Some(set) = sets.set_of(key) else { return Ok(()) };
-    if set.is_split(volumes) || set.doubt(volumes).is_some() {
+    if set.split(volumes).is_some() || set.doubt(volumes).is_some() {
         return Ok(());
     }
 

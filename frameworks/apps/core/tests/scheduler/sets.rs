@@ -500,6 +500,30 @@ fn two_volumes_of_one_name_wait_for_a_choice() {
 }
 
 #[test]
+fn set_that_a_choice_has_split_gets_no_further_volume() {
+    let mut world = World::running(2, &[user(DB, 100, &["data"]), user(WEB, 100, &["files"])]);
+    let backup = world.records.clone();
+    let first = agent_of(&world, DB);
+    world.cluster.set_unreachable(first, true);
+    replace_db(&mut world);
+    world.cluster.set_unreachable(first, false);
+    world.run(60.0);
+    let newer = world.views(DB)[0].1[0].parse().unwrap();
+
+    world.restore(&backup);
+    world.run(60.0);
+    for app in world.held() {
+        world.execute(Command::Adopt(id(&app))).unwrap();
+    }
+    let change = world.define(&[user(DB, 100, &["data", "files", "cache"])]);
+    world.try_change(change, true).unwrap();
+    force_keep(&mut world, vec![newer]).unwrap();
+
+    assert_eq!(world.cluster.volumes().len(), 3);
+    assert_explains(&world, DB, "are on different agents");
+}
+
+#[test]
 fn first_volumes_per_replica_get_the_lowest_indexes() {
     let mut world = World::running(1, &[app(DB, 2, json!({}))]);
     let without_first =
