@@ -1,6 +1,6 @@
 //! The sets that exist, and the tasks and constraints that belong to a [`Selector`].
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use mezzo_apps_model::PathId;
 use mezzo_apps_model::backup::OperationKind;
@@ -69,13 +69,30 @@ pub(super) fn holder<'a>(selector: &Selector, view: View<'a>) -> Option<&'a Inst
     view.workloads.instance(&view.volumes.selected(selector).next()?.reservation()?)
 }
 
-/// Returns the instances whose tasks have the volumes.
+/// Returns the instances whose tasks have the volumes, or may have them.
 pub(super) fn tasks<'a>(selector: &Selector, view: View<'a>) -> Vec<&'a Instance> {
     if !selector.has_views() {
         return holder(selector, view).into_iter().filter(|own| !own.is_idle()).collect();
     }
     let users = view.workloads.mounting(&selector.owner);
-    users.filter(|user| !user.app.volume_keys(user.index).is_disjoint(&selector.keys)).collect()
+    let known = users.filter(|user| !user.app.volume_keys(user.index).is_disjoint(&selector.keys));
+
+    let all = known.chain(foreign_neighbours(selector, view)).map(|user| (&user.id, user));
+    BTreeMap::from_iter(all).into_values().collect()
+}
+
+/// Returns the project's foreign tasks on the agent of the views. Their mounts are unknown, because
+/// they are newer than the masters' backup.
+fn foreign_neighbours<'a>(selector: &Selector, view: View<'a>) -> Vec<&'a Instance> {
+    let agents = BTreeSet::from_iter(view.volumes.selected(selector).map(|own| &own.agent().id));
+    let instances = agents.into_iter().flat_map(|agent| view.cluster.agents.instances(agent));
+
+    let mut tasks = Vec::from_iter(instances.filter_map(|id| view.workloads.instance(&id)));
+    tasks.retain(|own| {
+        let is_member = own.app.volume_project() == selector.owner && !own.is_resident();
+        is_member && own.is_foreign && !own.is_idle()
+    });
+    tasks
 }
 
 /// Returns the [tasks] that an operation must stop. An export spares the readers.
@@ -86,9 +103,10 @@ pub(super) fn obstacles<'a>(
 ) -> Vec<&'a Instance> {
     let mut tasks = tasks(selector, view);
     if kind == OperationKind::Export {
-        tasks.retain(|Instance { app, index, .. }| {
+        tasks.retain(|Instance { app, index, is_foreign, .. }| {
             let mut writable = app.mounts().iter().filter(|mount| !mount.read_only);
-            writable.any(|mount| selector.keys.contains(&app.volume_key(mount, *index)))
+            *is_foreign
+                || writable.any(|mount| selector.keys.contains(&app.volume_key(mount, *index)))
         });
     }
     tasks

@@ -487,10 +487,16 @@ impl Workload {
         }
 
         for old in leaving {
-            // A task that may write to the chosen volume must never be given up.
+            // A task that may write to a current volume must never be given up. The mounts of a
+            // foreign task are unknown.
             let is_beside_volumes =
                 volume_agent.is_some_and(|volume_agent| volume_agent.id == old.agent.id);
-            let goal = if is_beside_volumes { Goal::Running } else { Goal::Replaced };
+            let may_have_others = old.is_foreign
+                && volumes
+                    .of_project(&old.app.volume_project())
+                    .any(|volume| volume.is_current() && volume.agent().id == old.agent.id);
+            let goal =
+                if is_beside_volumes || may_have_others { Goal::Running } else { Goal::Replaced };
             self.instances.stop(&old.id, goal, Stop::Requested, round, cluster, volumes);
         }
         self.reset_failures(round);

@@ -49,6 +49,14 @@ fn data_is_safe_through_backups_restores_and_moves() {
     }
 }
 
+/// In these seeds, an adopted task mounts other volumes than the definition from the backup does.
+#[test]
+fn choice_and_import_respect_a_task_whose_mounts_are_unknown() {
+    for seed in [156, 536] {
+        simulate(seed);
+    }
+}
+
 /// Part of the suite `seeds`.
 mod thousand_seeds {
     #[test]
