@@ -194,6 +194,11 @@ impl Archive {
                 keys_path.display()
             )
         } else {
+            // `mezzo log restore` would install the keys of an earlier download.
+            if keys_path.exists() {
+                fs::remove_file(&keys_path)
+                    .map_err(|error| file_failure("delete", &keys_path, &error))?;
+            }
             "this snapshot has no keys, so the restore needs your own copy of them".to_owned()
         };
 

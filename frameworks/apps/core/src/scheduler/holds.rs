@@ -148,11 +148,13 @@ impl Scheduler {
         if self.workloads.iter().flat_map(Workload::instances).any(is_survivor) {
             return;
         }
+
+        // Host paths and external volumes outlast their agents, and may be newer than the backup.
         let has_survived = |app: &App| {
             let owner = Selector::owner_of(app);
             let mut own =
                 self.volumes.within(&owner).filter(|volume| volume.key().project == owner);
-            own.any(|volume| agents.contains(&volume.agent().id))
+            app.has_unmanaged_data() || own.any(|volume| agents.contains(&volume.agent().id))
         };
         let lost = engine.holds.iter().filter_map(|(id, hold)| {
             let app = self.catalog.app(id)?;

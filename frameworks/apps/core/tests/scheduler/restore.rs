@@ -78,6 +78,20 @@ fn holds_end_when_the_last_agent_of_the_backup_is_gone() {
 }
 
 #[test]
+fn app_whose_data_may_outlast_its_agent_stays_held() {
+    let volume = json!({"containerPath": "data", "hostPath": "/srv", "mode": "RW"});
+    let writer = app("/writer", 1, json!({"container": {"type": "MESOS", "volumes": [volume]}}));
+    let mut world = World::running(1, &[writer, app("/web", 1, json!({}))]);
+    world.cluster.set_unreachable(0, true);
+    world.restore(&world.records.clone());
+
+    world.cluster.mark_gone(0);
+    world.run(100.0);
+
+    assert_eq!(world.held(), ["/writer"]);
+}
+
+#[test]
 fn holds_stay_while_an_agent_of_the_backup_survives() {
     let mut world = restored_without_agents();
 
