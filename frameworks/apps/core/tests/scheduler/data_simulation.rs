@@ -298,6 +298,12 @@ impl Run {
     /// that were deleted since, or whose successors are on different agents.
     fn is_lost(&self, app: &App, index: u32) -> bool {
         let cluster = &self.world.cluster;
+
+        // A shared volume joins the replicas, even before it exists.
+        let mut keys = app.volume_keys(index);
+        let replicas = (0..app.instances).map(|other| app.volume_keys(other));
+        keys.extend(Vec::from_iter(replicas.filter(|other| !other.is_disjoint(&keys)).flatten()));
+
         let mut homes = BTreeSet::new();
         for volume in volumes(&self.world) {
             let home = cluster.volumes().get(volume.id().as_str()).map(|(agent, _)| *agent);
@@ -306,7 +312,7 @@ impl Run {
                 && home.is_some_and(|agent| cluster.agents[agent].is_gone);
 
             if (volume.phase() == VolumePhase::Current || is_lost_rival)
-                && app.volume_keys(index).contains(volume.key())
+                && keys.contains(volume.key())
             {
                 homes.insert(home);
             }
