@@ -81,7 +81,7 @@ impl LastRestore {
         self.record.as_ref().filter(|record| record.lacks_agents).map(|record| record.started_at)
     }
 
-    /// Returns whether the backup names agents, and none of them is `registered` or still expected.
+    /// Returns whether the backup names agents, and all these agents are gone.
     pub fn has_lost_all_agents(&self, registered: &BTreeSet<&AgentId>) -> bool {
         self.record.as_ref().is_some_and(|RestoreRecord { lacks_agents, agents, .. }| {
             !lacks_agents

@@ -38,8 +38,8 @@ impl Workload {
         })
     }
 
-    /// Stops all ranks if any rank is missing, whatever the cause, and counts the attempt when
-    /// their tasks have ended.
+    /// Stops all ranks if a rank is missing for any reason. Counts the attempt once all tasks have
+    /// ended.
     pub(super) fn advance_gang(
         &mut self,
         job: &Job,
