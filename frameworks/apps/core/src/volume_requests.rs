@@ -9,17 +9,18 @@ mod replacement;
 use std::collections::BTreeSet;
 
 use mezzo_apps_model::{PathId, VolumeKey};
-use mezzo_apps_volumes::{Deleting, Grant, Volumes};
+use mezzo_apps_volumes::{Deleting, Grant, Replacing, ViewUsers, Volumes};
 use mezzo_toolkit::AgentProfile;
 
 pub(crate) use self::choice::choose;
 pub(crate) use self::replacement::Replacement;
+use crate::agents::Agents;
 use crate::cluster::Cluster;
 use crate::round::Round;
 use crate::sets::Sets;
 use crate::store::Store;
 use crate::workloads::Workloads;
-use crate::{Error, VolumeId, volume_deletions};
+use crate::{Error, Instance, InstanceId, VolumeId, VolumeRecord, volume_deletions};
 
 /// Returns the volumes that an app's former instances have left, except for contested volumes.
 pub(crate) fn kept_of(app: &PathId, volumes: &Volumes) -> Result<Vec<VolumeId>, Error> {
@@ -30,15 +31,31 @@ pub(crate) fn kept_of(app: &PathId, volumes: &Volumes) -> Result<Vec<VolumeId>, 
     if ids.is_empty() { Err(Error::NoKeptVolumes(app.clone())) } else { Ok(ids) }
 }
 
+/// Returns the apps that need a view. Nobody needs a view that has lost its name.
+pub(crate) fn users(
+    view: &VolumeRecord,
+    sets: &Sets,
+    workloads: &Workloads,
+    agents: &Agents,
+) -> ViewUsers {
+    let foreign = workloads.foreign_beside(view, agents).into_iter().filter(|_| view.claims_name());
+    ViewUsers {
+        defined: sets.users(view),
+        adopted: foreign.map(|task| task.id.app.clone()).collect(),
+    }
+}
+
 /// Asks for the deletion of all `ids`. The same request removes the apps in `leaving`.
 pub(crate) fn ask_to_delete(
     ids: &[VolumeId],
     leaving: &BTreeSet<PathId>,
     sets: &Sets,
+    workloads: &Workloads,
     cluster: &Cluster,
     volumes: &Volumes,
 ) -> Result<Vec<Grant<Deleting>>, Error> {
-    let ask = |id| cluster.grants(volumes).for_deletion(id, |volume| sets.users(volume), leaving);
+    let users = |view: &VolumeRecord| users(view, sets, workloads, &cluster.agents);
+    let ask = |id| cluster.grants(volumes).for_deletion(id, users, leaving);
     Ok(ids.iter().map(ask).collect::<Result<_, _>>()?)
 }
 
@@ -47,11 +64,12 @@ pub(crate) fn delete(
     ids: &[VolumeId],
     leaving: &BTreeSet<PathId>,
     sets: &Sets,
+    workloads: &Workloads,
     store: &mut Store,
     cluster: &mut Cluster,
     volumes: &mut Volumes,
 ) -> Result<(), Error> {
-    for grant in ask_to_delete(ids, leaving, sets, cluster, volumes)? {
+    for grant in ask_to_delete(ids, leaving, sets, workloads, cluster, volumes)? {
         volumes.delete(grant);
     }
 
@@ -66,18 +84,49 @@ pub(crate) fn delete(
     Ok(())
 }
 
-/// Stops the tasks that mount `keys`, whose views have changed. `agent` has the new views.
-fn stop_users(
-    keys: &BTreeSet<VolumeKey>,
-    agent: Option<&AgentProfile>,
-    sets: &Sets,
-    workloads: &mut Workloads,
-    round: &mut Round,
-    cluster: &mut Cluster,
-    volumes: &mut Volumes,
-) {
-    for app in BTreeSet::from_iter(keys.iter().flat_map(|key| sets.users_of_key(key))) {
-        workloads
-            .change(&app, |workload| workload.leave_volumes(keys, agent, round, cluster, volumes));
+/// The tasks that must leave the views which lose their names.
+struct Eviction {
+    keys: BTreeSet<VolumeKey>,
+    /// The tasks that may mount those views, whatever their definitions say.
+    foreign: BTreeSet<InstanceId>,
+}
+
+impl Eviction {
+    fn of(
+        grant: &Grant<Replacing>,
+        workloads: &Workloads,
+        agents: &Agents,
+        volumes: &Volumes,
+    ) -> Eviction {
+        let losers = grant.losers().iter().filter_map(|id| volumes.get(id));
+        let foreign = losers.flat_map(|view| workloads.foreign_beside(view, agents));
+        Eviction {
+            keys: grant.selector().keys.clone(),
+            foreign: foreign.map(|task| task.id.clone()).collect(),
+        }
+    }
+
+    /// Stops the tasks. `agent` has the new views.
+    fn carry_out(
+        &self,
+        agent: Option<&AgentProfile>,
+        sets: &Sets,
+        workloads: &mut Workloads,
+        round: &mut Round,
+        cluster: &mut Cluster,
+        volumes: &mut Volumes,
+    ) {
+        let is_evicted = |task: &Instance| {
+            self.foreign.contains(&task.id)
+                || !task.app.volume_keys(task.index).is_disjoint(&self.keys)
+        };
+
+        let defined = self.keys.iter().flat_map(|key| sets.users_of_key(key));
+        for app in BTreeSet::from_iter(defined.chain(self.foreign.iter().map(|id| id.app.clone())))
+        {
+            workloads.change(&app, |workload| {
+                workload.leave_volumes(is_evicted, agent, round, cluster, volumes)
+            });
+        }
     }
 }

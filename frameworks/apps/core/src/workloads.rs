@@ -6,6 +6,7 @@ use std::sync::Arc;
 use mezzo_apps_model::{App, PathId, Timestamp};
 use mezzo_apps_volumes::Volumes;
 
+use crate::agents::Agents;
 use crate::catalog::VersionCache;
 use crate::cluster::Cluster;
 use crate::index::{holders, within};
@@ -14,7 +15,7 @@ use crate::peerings::Peerings;
 use crate::round::Round;
 use crate::store::{Snapshot, Table};
 use crate::workload::Workload;
-use crate::{Error, Event, Goal, Instance, InstanceId, Transition};
+use crate::{Error, Event, Goal, Instance, InstanceId, Transition, VolumeRecord};
 
 /// Workloads by app. Mutable access marks a workload as changed, and only changed workloads are
 /// examined.
@@ -79,6 +80,18 @@ impl Workloads {
         users
             .flat_map(Workload::instances)
             .filter(|instance| instance.has_task_in_room() && instance.goal != Goal::Replaced)
+    }
+
+    /// Returns the project's foreign tasks on the agent of a view. They may mount it: they are newer
+    /// than the masters' backup, so their mounts are unknown.
+    pub fn foreign_beside(&self, view: &VolumeRecord, agents: &Agents) -> Vec<&Instance> {
+        let neighbours = agents.instances(&view.agent().id);
+        let mut tasks = Vec::from_iter(neighbours.iter().filter_map(|id| self.instance(id)));
+        tasks.retain(|task| {
+            let may_mount = view.is_view() && task.is_foreign && !task.is_resident();
+            may_mount && !task.is_idle() && task.app.volume_project() == view.key().project
+        });
+        tasks
     }
 
     /// Fails if `mezzo.restart` would keep one of `instances` from starting again after a stop.

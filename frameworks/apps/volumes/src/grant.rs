@@ -20,6 +20,14 @@ pub struct VolumeFacts<'a> {
     pub open_restore: Option<Timestamp>,
 }
 
+/// The apps that need a view.
+pub struct ViewUsers {
+    /// Their definitions mount it.
+    pub defined: Vec<PathId>,
+    /// They have a task beside it whose mounts are unknown.
+    pub adopted: Vec<PathId>,
+}
+
 /// Proof that a use of volumes is safe in the current round.
 #[must_use]
 pub struct Grant<Use> {
@@ -300,12 +308,12 @@ impl<'a> Grants<'a> {
         Ok(Replacing { selector, losers, chosen })
     }
 
-    /// Asks to delete a volume that no app needs. `users` are the apps that mount a view, and
-    /// `leaving` are the apps that the same request removes, together with their unknown tasks.
+    /// Asks to delete a volume that no app needs. `leaving` are the apps that the same request
+    /// removes, together with their unknown tasks.
     pub fn for_deletion(
         self,
         id: &VolumeId,
-        users: impl Fn(&VolumeRecord) -> Vec<PathId>,
+        users: impl Fn(&VolumeRecord) -> ViewUsers,
         leaving: &BTreeSet<PathId>,
     ) -> Result<Grant<Deleting>, VolumeRefusal> {
         let volume = self.existing(id)?;
@@ -314,13 +322,18 @@ impl<'a> Grants<'a> {
             self.check_transfers(volume.attachment, &volume.key)?;
         }
 
-        let user = if volume.is_view() {
-            users(volume).into_iter().find(|user| !leaving.contains(user))
-        } else {
-            volume.has_instance().then(|| volume.key.project.clone())
-        };
-        if let Some(user) = user {
-            return Err(VolumeRefusal::Mounted { key: volume.key.clone(), user });
+        let key = volume.key.clone();
+        if volume.is_view() {
+            let ViewUsers { defined, adopted } = users(volume);
+            let stays = |user: &PathId| !leaving.contains(user);
+            if let Some(user) = defined.into_iter().find(stays) {
+                return Err(VolumeRefusal::Mounted { key, user });
+            }
+            if let Some(user) = adopted.into_iter().find(stays) {
+                return Err(VolumeRefusal::MayBeMounted { key, user });
+            }
+        } else if volume.has_instance() {
+            return Err(VolumeRefusal::Mounted { user: key.project.clone(), key });
         }
 
         let ids = self.volumes.companions(volume).into_iter().map(|own| own.id.clone()).collect();

@@ -46,7 +46,7 @@ mod table;
 mod volumes;
 
 pub use conflict::Conflict;
-pub use grant::{Copying, Deleting, Grant, Grants, Launching, Replacing, VolumeFacts};
+pub use grant::{Copying, Deleting, Grant, Grants, Launching, Replacing, ViewUsers, VolumeFacts};
 pub use history::VolumeHistory;
 pub use id::{InvalidVolumeId, VolumeId};
 pub use instance_volumes::{FormerInstance, InstanceDisks, InstanceVolumes};

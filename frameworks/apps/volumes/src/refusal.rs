@@ -68,6 +68,11 @@ pub enum VolumeRefusal {
     )]
     Mounted { key: VolumeKey, user: PathId },
     #[error(
+        "the volume {key} cannot be deleted while an adopted task of {user} may mount it; \
+         `mezzo app explain {user}` shows what its replacement waits for"
+    )]
+    MayBeMounted { key: VolumeKey, user: PathId },
+    #[error(
         "that volume of {0} is neither replaced nor contested; `mezzo app volumes ls` lists the states"
     )]
     NoCandidate(VolumeKey),
@@ -95,6 +100,7 @@ impl From<VolumeRefusal> for Mismatch {
             | VolumeRefusal::Split(..)
             | VolumeRefusal::Unknown(_)
             | VolumeRefusal::Mounted { .. }
+            | VolumeRefusal::MayBeMounted { .. }
             | VolumeRefusal::NoCandidate(_)
             | VolumeRefusal::OtherRole(_)
             | VolumeRefusal::ChosenTwice(_) => return Mismatch::Reservation,

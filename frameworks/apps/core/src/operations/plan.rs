@@ -348,10 +348,15 @@ impl Planner<'_> {
         }
 
         let storage = self.operations.storages.get(&set.role).cloned();
+        let tasks = selection::tasks(&selector, self.view);
         let work = Work::Set(SetWork::new(purpose, selector, storage));
+
         let stops_apps = work.interrupts_apps() || work.kind() == OperationKind::Restore;
-        let stopped = if stops_apps && joins.is_none() { set.apps.clone() } else { Vec::new() };
-        Ok(PlannedOperation { set, work, joins, stopped })
+        let mut stopped = BTreeSet::new();
+        if stops_apps && joins.is_none() {
+            stopped.extend(set.apps.iter().chain(tasks.iter().map(|task| &task.id.app)).cloned());
+        }
+        Ok(PlannedOperation { set, work, joins, stopped: stopped.into_iter().collect() })
     }
 }
 

@@ -77,22 +77,11 @@ pub(super) fn tasks<'a>(selector: &Selector, view: View<'a>) -> Vec<&'a Instance
     let users = view.workloads.mounting(&selector.owner);
     let known = users.filter(|user| !user.app.volume_keys(user.index).is_disjoint(&selector.keys));
 
-    let all = known.chain(foreign_neighbours(selector, view)).map(|user| (&user.id, user));
+    let selected = view.volumes.selected(selector);
+    let foreign = selected.flat_map(|own| view.workloads.foreign_beside(own, &view.cluster.agents));
+
+    let all = known.chain(foreign).map(|user| (&user.id, user));
     BTreeMap::from_iter(all).into_values().collect()
-}
-
-/// Returns the project's foreign tasks on the agent of the views. Their mounts are unknown, because
-/// they are newer than the masters' backup.
-fn foreign_neighbours<'a>(selector: &Selector, view: View<'a>) -> Vec<&'a Instance> {
-    let agents = BTreeSet::from_iter(view.volumes.selected(selector).map(|own| &own.agent().id));
-    let instances = agents.into_iter().flat_map(|agent| view.cluster.agents.instances(agent));
-
-    let mut tasks = Vec::from_iter(instances.filter_map(|id| view.workloads.instance(&id)));
-    tasks.retain(|own| {
-        let is_member = own.app.volume_project() == selector.owner && !own.is_resident();
-        is_member && own.is_foreign && !own.is_idle()
-    });
-    tasks
 }
 
 /// Returns the [tasks] that an operation must stop. An export spares the readers.

@@ -3,14 +3,13 @@
 use std::collections::BTreeSet;
 
 use mezzo_apps_model::{App, PathId};
-use mezzo_apps_volumes::Volumes;
+use mezzo_apps_volumes::{ViewUsers, Volumes};
 use mezzo_harms::{Harm, HarmKind, name_list};
 
 use super::Draft;
 use crate::cluster::Cluster;
 use crate::plan::Removal;
 use crate::projects::Projects;
-use crate::sets::Sets;
 use crate::{Error, VolumePhase, VolumeRecord};
 
 impl Removal {
@@ -20,7 +19,7 @@ impl Removal {
         deletes_data: bool,
         draft: &mut Draft,
         projects: &Projects,
-        sets: &Sets,
+        users: impl Fn(&VolumeRecord) -> ViewUsers,
         cluster: &Cluster,
         volumes: &Volumes,
     ) -> Result<Removal, Error> {
@@ -46,18 +45,14 @@ impl Removal {
             deleted: Vec::new(),
             kept: Vec::new(),
         };
-        removal.divide_volumes(single, &inner, sets, volumes);
+        removal.divide_volumes(single, &inner, &users, volumes);
 
         let has_volumes = !removal.deleted.is_empty() || !removal.kept.is_empty();
         if single.is_none() && catalog.group(&removal.id).is_none() && !has_volumes {
             return Err(Error::UnknownApp(removal.id));
         }
         for volume in &removal.deleted {
-            drop(cluster.grants(volumes).for_deletion(
-                volume.id(),
-                |own| sets.users(own),
-                &removal.apps,
-            )?);
+            drop(cluster.grants(volumes).for_deletion(volume.id(), &users, &removal.apps)?);
         }
         Ok(removal)
     }
@@ -66,7 +61,7 @@ impl Removal {
         &mut self,
         single: Option<&App>,
         inner: &[PathId],
-        sets: &Sets,
+        users: impl Fn(&VolumeRecord) -> ViewUsers,
         volumes: &Volumes,
     ) {
         let group = single.map_or_else(|| self.id.clone(), App::volume_project);
@@ -74,9 +69,9 @@ impl Removal {
 
         for volume in volumes.views_within(&group).filter(|volume| holds_data(volume)) {
             let project = &volume.key().project;
-            let users = sets.users(volume);
+            let ViewUsers { defined, adopted } = users(volume);
             let is_concerned = match single {
-                Some(app) => users.contains(&app.id),
+                Some(app) => defined.contains(&app.id),
                 None => !inner.iter().any(|other| project.is_within(other)),
             };
             if !is_concerned {
@@ -85,7 +80,8 @@ impl Removal {
 
             // A subgroup without apps may have been a project whose removal has kept its volumes.
             let is_owned = *project == self.id || emptied.contains(project);
-            if self.deletes_data && is_owned && users.iter().all(|user| self.apps.contains(user)) {
+            let is_left = defined.iter().chain(&adopted).all(|user| self.apps.contains(user));
+            if self.deletes_data && is_owned && is_left {
                 self.deleted.push(volume.clone());
             } else {
                 self.kept.push(volume.clone());

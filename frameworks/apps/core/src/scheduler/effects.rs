@@ -46,6 +46,7 @@ impl Scheduler {
             ids,
             &BTreeSet::new(),
             &self.sets,
+            &self.workloads,
             &self.cluster,
             &self.volumes,
         )? {

@@ -28,7 +28,7 @@ use crate::{
     Change, Command, DeploymentId, Error, Event, Goal, ImageError, Immovable, Instance, InstanceId,
     OperationPlan, OperationRequest, Plan, Request, RunningDeployment, Source, Transition,
 };
-use crate::{VolumeId, volume_requests};
+use crate::{VolumeId, VolumeRecord, volume_requests};
 
 impl Scheduler {
     /// Validates a change and returns its effects, without changing anything. [`Plan::pin_secrets`]
@@ -67,13 +67,16 @@ impl Scheduler {
             Change::RemoveApp(id) => draft.remove_app(&id)?,
             Change::RemoveGroup(id) => draft.remove_group(&id)?,
             Change::Remove { id, deletes_data } => {
-                let Scheduler { projects, sets, cluster, volumes, .. } = self;
+                let Scheduler { projects, sets, workloads, cluster, volumes, .. } = self;
+                let users = |view: &VolumeRecord| {
+                    volume_requests::users(view, sets, workloads, &cluster.agents)
+                };
                 removal = Some(Removal::plan(
                     id,
                     deletes_data,
                     &mut draft,
                     projects,
-                    sets,
+                    users,
                     cluster,
                     volumes,
                 )?);
@@ -349,6 +352,7 @@ impl Scheduler {
             &ids,
             &leaving,
             &self.sets,
+            &self.workloads,
             &mut self.round.store,
             &mut self.cluster,
             &mut self.volumes,
@@ -730,8 +734,9 @@ impl Scheduler {
     }
 
     fn delete_volumes(&mut self, ids: &[VolumeId]) -> Result<(), Error> {
-        let Scheduler { sets, round, cluster, volumes, .. } = self;
-        volume_requests::delete(ids, &BTreeSet::new(), sets, &mut round.store, cluster, volumes)
+        let Scheduler { sets, workloads, round, cluster, volumes, .. } = self;
+        let store = &mut round.store;
+        volume_requests::delete(ids, &BTreeSet::new(), sets, workloads, store, cluster, volumes)
     }
 
     fn kill(&mut self, instances: &[InstanceId], wipe: bool) -> Result<(), Error> {

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use mezzo_apps_volumes::Volumes;
 
-use super::stop_users;
+use super::Eviction;
 use crate::cluster::Cluster;
 use crate::reservation_id::InstanceEngine;
 use crate::round::Round;
@@ -45,6 +45,7 @@ pub(crate) fn choose(
             continue;
         };
         let losers = BTreeSet::from_iter(grant.losers().iter().filter_map(VolumeId::instance));
+        let eviction = Eviction::of(&grant, workloads, &cluster.agents, volumes);
         volumes.replace(grant, cluster.last_restore.open_since());
 
         if let Some(instance) = first.reservation() {
@@ -52,15 +53,7 @@ pub(crate) fn choose(
                 own.take_volumes(&instance, &losers, round, cluster, volumes)
             });
         } else {
-            stop_users(
-                &[first.key().clone()].into(),
-                Some(first.agent()),
-                sets,
-                workloads,
-                round,
-                cluster,
-                volumes,
-            );
+            eviction.carry_out(Some(first.agent()), sets, workloads, round, cluster, volumes);
             // The search takes the inventory that a reinstated view needs.
             cluster.engine.search.start_soon(round.now);
         }

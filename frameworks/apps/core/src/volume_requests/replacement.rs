@@ -6,7 +6,7 @@
 use mezzo_apps_model::{App, PathId};
 use mezzo_apps_volumes::{Grant, Replacing, Selector, Volumes};
 
-use super::stop_users;
+use super::Eviction;
 use crate::cluster::Cluster;
 use crate::round::Round;
 use crate::sets::{Sets, VolumeSet};
@@ -117,7 +117,7 @@ impl Replacement {
         cluster: &mut Cluster,
         volumes: &mut Volumes,
     ) {
-        let keys = self.grant.selector().keys.clone();
+        let eviction = Eviction::of(&self.grant, workloads, &cluster.agents, volumes);
         volumes.replace(self.grant, None);
 
         match self.instance {
@@ -125,7 +125,7 @@ impl Replacement {
                 _ = workloads
                     .change(&old.id.app, |workload| workload.replace(&old, round, cluster, volumes))
             }
-            None => stop_users(&keys, None, sets, workloads, round, cluster, volumes),
+            None => eviction.carry_out(None, sets, workloads, round, cluster, volumes),
         }
     }
 }

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use mezzo_apps_model::VolumeKey;
 use mezzo_apps_volumes::{VolumeCreation, Volumes};
 use mezzo_instances::Stop;
 use mezzo_proto::v1::task_status::Reason;
@@ -469,19 +468,18 @@ impl Workload {
         round.wakeups.add_role(&self.app().role);
     }
 
-    /// Stops the tasks that mount `keys`, because a user has given these names to other volumes,
+    /// Stops the evicted tasks, because a user has given the names of their volumes to others,
     /// which are on `volume_agent` or do not exist yet. A job's runs end.
     pub fn leave_volumes(
         &mut self,
-        keys: &BTreeSet<VolumeKey>,
+        is_evicted: impl Fn(&Instance) -> bool,
         volume_agent: Option<&AgentProfile>,
         round: &mut Round,
         cluster: &mut Cluster,
         volumes: &mut Volumes,
     ) {
-        let mounts_any =
-            |old: &&Instance| !old.is_idle() && !old.app.volume_keys(old.index).is_disjoint(keys);
-        let leaving = Vec::from_iter(self.instances().filter(mounts_any).cloned());
+        let evicted = self.instances().filter(|old| !old.is_idle() && is_evicted(old));
+        let leaving = Vec::from_iter(evicted.cloned());
         if !leaving.is_empty() && self.kind() == WorkloadKind::Job {
             self.record.runs.stop(&mut self.instances, Stop::Requested, round, cluster, volumes);
         }

@@ -2,15 +2,17 @@
 
 use mezzo_apps_core::{
     AgentDisk, Change, ChoiceError, Command, DiskReading, Error, Immovable, Input, InstanceId,
-    VolumeId, VolumePhase, VolumeRefusal,
+    OperationRequest, VolumeId, VolumePhase, VolumeRefusal,
 };
+use mezzo_apps_model::BackupMode;
 use mezzo_apps_model::api::RunCommand;
-use mezzo_apps_model::backup::{Direction, StartTransfer};
+use mezzo_apps_model::backup::{Direction, StartBackup, StartTransfer};
 use mezzo_proto::v1::TaskState;
 use mezzo_types::Resources;
 use serde_json::{Value, json};
 
 use crate::cluster::ClusterExt;
+use crate::operations::{add_storage, writer};
 use crate::world::{Records, World, app, id};
 
 const DB: &str = "/shop/db";
@@ -91,7 +93,7 @@ pub fn records() -> Records {
     let name = "data".to_owned();
     let direction = Direction::Import;
     let import = StartTransfer { direction, name, index: Some(0), stop: true, role: None };
-    world.operate(mezzo_apps_core::OperationRequest::Transfer(id("/shop"), import)).unwrap();
+    world.operate(OperationRequest::Transfer(id("/shop"), import)).unwrap();
     world.run(5.0);
 
     world.records.retain(|key, _| key.contains("volume") || key.starts_with("operation:"));
@@ -497,6 +499,65 @@ fn two_volumes_of_one_name_wait_for_a_choice() {
     force_keep(&mut world, vec![newer.clone()]).unwrap();
     assert_eq!(world.views(DB), [(0, vec![newer.to_string()])]);
     assert_eq!(world.cluster.volumes().len(), 2);
+}
+
+/// Returns a shop whose adopted web task mounts the database's volume, which its definition from
+/// the masters' backup does not show. The task's replacement fits on no agent.
+fn shop_with_unknown_mount() -> World {
+    let mut world = World::running(1, &[writer(DB, &["data"]), writer(WEB, &[])]);
+    let backup = world.records.clone();
+    world.put(&[writer(WEB, &["data"])]);
+    world.run(60.0);
+    let task = world.ids(WEB);
+
+    world.restore(&backup);
+    world.run(60.0);
+    world.try_change(world.define(&[json!({"id": WEB, "mem": 1_000_000})]), true).unwrap();
+    for app in world.held() {
+        world.execute(Command::Adopt(id(&app))).unwrap();
+    }
+    world.run(60.0);
+    assert_eq!(world.ids(WEB), task);
+    world
+}
+
+#[test]
+fn volume_beside_an_adopted_task_is_not_deleted() {
+    let mut world = shop_with_unknown_mount();
+    let data = volumes(&world, VolumePhase::Current);
+
+    world.change(Change::Remove { id: id(DB), deletes_data: true });
+    world.run(60.0);
+    assert_eq!(volumes(&world, VolumePhase::Current), data);
+
+    let delete = Command::DeleteVolumes(data);
+    let refusal = world.execute(delete.clone()).unwrap_err().to_string();
+    assert!(refusal.contains("an adopted task of /shop/web may mount it"), "{refusal}");
+
+    world.try_change(world.define(&[json!({"id": WEB, "mem": 100})]), true).unwrap();
+    world.run(60.0);
+    force(&mut world, delete).unwrap();
+}
+
+#[test]
+fn adopted_task_leaves_the_volume_that_is_replaced_beside_it() {
+    let mut world = shop_with_unknown_mount();
+    let adopted = world.ids(WEB).remove(0);
+
+    replace_db(&mut world);
+
+    assert!(!world.ids(WEB).contains(&adopted));
+}
+
+#[test]
+fn plan_names_the_adopted_task_that_it_would_stop() {
+    let mut world = shop_with_unknown_mount();
+    add_storage(&mut world);
+    let backup = StartBackup { mode: Some(BackupMode::Stop), ..StartBackup::default() };
+
+    let plan = world.scheduler.plan_operations(OperationRequest::BackUp(id(DB), backup)).unwrap();
+
+    assert_eq!(Vec::from_iter(plan.stopped_apps()), [&id(DB), &id(WEB)]);
 }
 
 #[test]
