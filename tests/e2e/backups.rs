@@ -7,6 +7,7 @@
 //! - `ledgers`: the running ledgers, and their programs
 //! - `running_step`: the task that runs restic, into which a test injects a fault
 
+mod chains;
 mod errors;
 mod fixture;
 mod kills;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::{SignedDuration, Timestamp};
-use mezzo_backups::{ErrorKind, Repository, SavedVolume, SnapshotId, StepError, Volume};
+use mezzo_backups::{ErrorKind, Listing, Repository, SavedVolume, SnapshotId, StepError, Volume};
 use mezzo_restic::SnapshotList;
 
 use crate::label::{Commit, Label};
@@ -55,9 +55,20 @@ impl Inventory {
         self.unreadable == 0
     }
 
+    /// Returns the restorable backups, without the names of the repositories.
+    pub fn listing(&self) -> Listing {
+        let commits = Vec::from_iter(self.restorable().into_iter().map(|known| known.commit));
+        Listing {
+            snapshots: commits.iter().map(|commit| commit.snapshot.clone()).collect(),
+            manifests: commits.iter().filter_map(|commit| commit.manifest.clone()).collect(),
+            repositories: Vec::new(),
+            unreadable: self.hidden_count(),
+        }
+    }
+
     /// Returns the number of snapshots that may be the latest backup of a set, but are not
     /// restorable.
-    pub fn hidden_count(&self) -> usize {
+    fn hidden_count(&self) -> usize {
         let restorable = self.restorable();
         let is_superseded = |commit: &Commit| {
             let volumes: Vec<Volume> = commit.volumes().cloned().collect();
@@ -255,8 +266,9 @@ mod tests {
             revision: 0,
             data_id: format!("{name}-paused"),
             base_id: Some(format!("{name}-b")),
+            manifest: None,
         };
-        inventory.add(format!("{name}-commit"), START, Label::Commit(commit));
+        inventory.add(format!("{name}-commit"), START, Label::Commit(Box::new(commit)));
     }
 
     #[test]

@@ -2,7 +2,9 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use mezzo_backups::{ErrorKind, Repository, SavedVolume, Snapshot, SnapshotId, StepError, Volume};
+use mezzo_backups::{
+    ErrorKind, Manifest, Repository, SavedVolume, Snapshot, SnapshotId, StepError, Volume,
+};
 use mezzo_format::{Format, ReadError};
 use serde::{Deserialize, Serialize};
 
@@ -21,7 +23,7 @@ pub enum Label {
     /// A copy of volumes during a pause, which may have ended too early.
     Paused { id: SnapshotId, volumes: Vec<SavedVolume> },
     /// The proof that a pause has held. The only file of this snapshot has the definitions.
-    Commit(Commit),
+    Commit(Box<Commit>),
     /// An entry of the catalog.
     Repository(Repository),
 }
@@ -37,6 +39,9 @@ pub struct Commit {
     pub data_id: String,
     /// restic's id of the parent for the next backup, or a prefix of that id.
     pub base_id: Option<String>,
+    /// `None` if Mezzo 0.3 has made the commit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub manifest: Option<Manifest>,
 }
 
 impl Label {

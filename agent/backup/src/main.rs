@@ -94,7 +94,7 @@ fn run(sandbox: &Path) -> Result<Report, StepError> {
         restic.set_sole_writer(format!("mezzo-{}", boot_id.trim()));
     }
 
-    Worker::new(&restic, step.repository).run(step.action)
+    Worker::new(&restic, step.repository, step.writer).run(step.action)
 }
 
 fn variable(name: &str) -> Result<String, StepError> {

@@ -13,8 +13,8 @@ use std::path::Path;
 
 use jiff::Timestamp;
 use mezzo_backups::{
-    Action, ErrorKind, Keep, Listing, Origin, Pass, Report, Repository, Snapshot, SnapshotId, Step,
-    StepError, Volume, expired, printable,
+    Action, Chain, ErrorKind, Keep, Listing, Manifest, Origin, Pass, Report, Repository, Snapshot,
+    SnapshotId, Step, StepError, Volume, Writer, expired, printable,
 };
 use mezzo_restic::{Client, Overwrite, Restic, Summary, io_failure};
 
@@ -33,14 +33,15 @@ const OBSOLETE_MAX: usize = 12;
 /// Runs steps on one repository.
 pub struct Worker<'a> {
     repository: Repository,
+    writer: Option<Writer>,
     client: Client<'a>,
     catalog: Client<'a>,
 }
 
 impl<'a> Worker<'a> {
-    pub fn new(restic: &'a Restic, repository: Repository) -> Worker<'a> {
+    pub fn new(restic: &'a Restic, repository: Repository, writer: Option<Writer>) -> Worker<'a> {
         let client = restic.open(&repository);
-        Worker { repository, client, catalog: restic.open(&Repository::catalog()) }
+        Worker { repository, writer, client, catalog: restic.open(&Repository::catalog()) }
     }
 
     pub fn run(&self, action: Action) -> Result<Report, StepError> {
@@ -58,10 +59,7 @@ impl<'a> Worker<'a> {
                 Ok(Report::default())
             }
             Action::Restore { id, volumes, prefill } => self.restore(&id, &volumes, prefill),
-            Action::Forget { ids } => {
-                let removed = self.remove(&self.inventory()?, &Vec::from_iter(&ids), &[])?;
-                Ok(Report { removed, ..Report::default() })
-            }
+            Action::Forget { ids } => self.forget(&ids),
         }
     }
 
@@ -69,13 +67,8 @@ impl<'a> Worker<'a> {
         let catalog = inventory_if_exists(&self.catalog)?.unwrap_or_default();
         let inventory = inventory_if_exists(&self.client)?.unwrap_or_default();
 
-        let restorable = inventory.restorable().into_iter();
-        let snapshots = restorable.map(|committed| committed.commit.snapshot.clone());
-        let listing = Listing {
-            snapshots: snapshots.filter(Snapshot::is_printable).collect(),
-            repositories: catalog.repositories().into_iter().cloned().collect(),
-            unreadable: inventory.hidden_count(),
-        };
+        let repositories = catalog.repositories().into_iter().cloned().collect();
+        let listing = Listing { repositories, ..inventory.listing() };
 
         print_json(&listing).map_err(io_failure("write to", Path::new("standard output")))?;
         Ok(Report::default())
@@ -93,7 +86,12 @@ impl<'a> Worker<'a> {
 
     fn upload(&self, id: SnapshotId, volumes: Vec<Volume>) -> Result<Report, StepError> {
         let mounts = Mount::all(&volumes)?;
-        let inventory = match inventory_if_exists(&self.client)? {
+        let existing = inventory_if_exists(&self.client)?;
+        if let Some(writer) = &self.writer {
+            let listing = existing.as_ref().map(Inventory::listing).unwrap_or_default();
+            Chain::new(&listing).check_successor(writer)?;
+        }
+        let inventory = match existing {
             Some(inventory) => inventory,
             None => self.create_repository()?,
         };
@@ -181,29 +179,79 @@ impl<'a> Worker<'a> {
         let saved = inventory.paused(&id, &data_id)?.to_vec();
         let snapshot = Snapshot { id, origin, volumes: saved, added_bytes };
 
-        let is_repeated =
-            inventory.find(&snapshot.id).is_ok_and(|known| known.commit.data_id == data_id);
-        if !is_repeated {
-            let revision = inventory.next_revision(&snapshot.id);
-            let commit = Commit { snapshot: snapshot.clone(), revision, data_id, base_id };
-            let label = Label::Commit(commit);
-            let stored =
-                self.client.save_bytes(DEFINITIONS_FILE, &definitions(), &label.to_tags()?)?;
-            inventory.add(stored.snapshot_id, Timestamp::now(), label);
-        }
-
-        let mut report = Report { bytes: snapshot.bytes(), added_bytes, ..Report::default() };
-        if let Some(keep) = keep {
-            match self.expire(&inventory, &snapshot, keep, keep_since_ms, volumes) {
-                Ok(removed) => report.removed = removed,
-                // The prune has found that data is missing, which the new snapshot may share.
-                Err(error) if error.kind == ErrorKind::Damaged && inventory.is_complete() => {
-                    return Err(error);
-                }
-                Err(error) => report.warning = Some(cleanup_warning(&error)),
+        let earlier = inventory.find(&snapshot.id).ok().map(|known| known.commit.clone());
+        let commit = match earlier.filter(|commit| commit.data_id == data_id) {
+            Some(repeated) => repeated,
+            None => {
+                let revision = inventory.next_revision(&snapshot.id);
+                let manifest = self.manifest(&inventory, &snapshot)?;
+                self.store(
+                    &mut inventory,
+                    Commit { snapshot, revision, data_id, base_id, manifest },
+                )?
             }
+        };
+
+        let Commit { snapshot, manifest, .. } = &commit;
+        let number = manifest.as_ref().map(|manifest| manifest.number);
+        let mut report =
+            Report { bytes: snapshot.bytes(), added_bytes, number, ..Report::default() };
+        let Some(keep) = keep else { return Ok(report) };
+
+        // No snapshot expires while the new snapshot may be damaged.
+        if inventory.is_complete() {
+            report.warning = self.verify()?;
+        }
+        match self.expire(&inventory, snapshot, keep, keep_since_ms, volumes) {
+            Ok(removed) => report.removed = removed,
+            // The prune has found that data is missing, which the new snapshot may share.
+            Err(error) if error.kind == ErrorKind::Damaged && inventory.is_complete() => {
+                return Err(error);
+            }
+            Err(error) => report.warning = Some(cleanup_warning(&error)),
         }
         Ok(report)
+    }
+
+    /// Another cluster may have taken the repository over since the upload.
+    fn manifest(
+        &self,
+        inventory: &Inventory,
+        snapshot: &Snapshot,
+    ) -> Result<Option<Manifest>, StepError> {
+        let Some(writer) = &self.writer else { return Ok(None) };
+        let listing = inventory.listing();
+        let chain = Chain::new(&listing);
+
+        chain.check_successor(writer)?;
+        Ok(Some(chain.next(writer, snapshot)))
+    }
+
+    fn store(&self, inventory: &mut Inventory, commit: Commit) -> Result<Commit, StepError> {
+        let label = Label::Commit(Box::new(commit.clone()));
+        let stored = self.client.save_bytes(DEFINITIONS_FILE, &definitions(), &label.to_tags()?)?;
+        inventory.add(stored.snapshot_id, Timestamp::now(), label);
+        Ok(commit)
+    }
+
+    /// Reads the writer's sample. Only damage is an error; another failure gives a warning.
+    fn verify(&self) -> Result<Option<String>, StepError> {
+        let sample = self.writer.as_ref().and_then(|writer| writer.sample);
+        match sample.map_or(Ok(()), |sample| self.client.verify(sample)) {
+            Ok(()) => Ok(None),
+            Err(error) if error.kind == ErrorKind::Damaged => Err(error),
+            Err(error) => Ok(Some(printable(&format!("could not check the stored data: {error}")))),
+        }
+    }
+
+    fn forget(&self, ids: &[SnapshotId]) -> Result<Report, StepError> {
+        let inventory = self.inventory()?;
+        if let Some(writer) = &self.writer {
+            Chain::new(&inventory.listing()).check_writer(writer)?;
+        }
+
+        let removed = self.remove(&inventory, &Vec::from_iter(ids), &[])?;
+        Ok(Report { removed, ..Report::default() })
     }
 
     fn expire(
@@ -214,8 +262,7 @@ impl<'a> Worker<'a> {
         keep_since_ms: u64,
         volumes: &[Volume],
     ) -> Result<u32, StepError> {
-        let restorable = inventory.restorable().into_iter();
-        let all: Vec<Snapshot> = restorable.map(|known| known.commit.snapshot.clone()).collect();
+        let all = inventory.listing().snapshots;
         self.remove(inventory, &expired(&all, newest, keep, keep_since_ms), volumes)
     }
 

@@ -5,7 +5,7 @@
 //! | `storage` | `mezzo backup storage` |
 //! | `snapshots` | `mezzo app backups` |
 //! | `archive` | reads the snapshots and definitions in a storage, through tasks |
-//! | `scope`, `history`, `selection` | choose the snapshots that a name stands for |
+//! | `scope`, `history`, `found`, `selection` | the snapshots that a name stands for, and their targets |
 //! | `restore`, `definitions` | `mezzo app restore`, and the apps that it creates |
 //! | `moves`, `copy` | `mezzo app move`, the moves of a drain, and moves without a storage |
 //! | `operations` | lists, follows and cancels the scheduler's operations |
@@ -13,6 +13,7 @@
 mod archive;
 pub(super) mod copy;
 mod definitions;
+mod found;
 mod history;
 mod moves;
 pub(super) mod operations;
@@ -48,6 +49,10 @@ pub(super) enum DataCommand {
         /// else pause]
         #[arg(long, value_name = "MODE", value_parser = one_of(BACKUP_MODES))]
         mode: Option<BackupMode>,
+        /// Continue the backups in the storage, although another cluster has made them, or the last
+        /// one is missing. That other cluster can then only read them.
+        #[arg(long)]
+        take_over: bool,
         #[command(flatten)]
         wait: WaitFlags,
     },
@@ -83,8 +88,8 @@ struct RoleFlag {
 
 pub(super) async fn run(client: &Client, command: DataCommand) -> Result<(), Failure> {
     match command {
-        DataCommand::Backup { app, mode, wait } => {
-            let request = StartBackup { mode, ..StartBackup::default() };
+        DataCommand::Backup { app, mode, take_over, wait } => {
+            let request = StartBackup { mode, take_over, ..StartBackup::default() };
             let path = format!("{PREFIX}/backups{}", app.find(client).await?);
             let started = client.call(Method::POST, &path, Some(json!(request))).await?;
             operations::finish(client, started, &wait).await

@@ -7,9 +7,11 @@
 //! 1. [`Action::Upload`] sends the bulk of the data while the writers run.
 //! 2. [`Action::Snapshot`] sends the remaining changes while the writers are paused or stopped.
 //! 3. [`Action::Commit`] turns that second [`Pass`] into a [`Snapshot`] that users can restore,
-//!    and removes the snapshots that have [`expired`].
+//!    adds a [`Manifest`] to the [`Chain`], and removes the snapshots that have [`expired`].
 
+mod chain;
 mod keep;
+mod manifest;
 mod outcome;
 mod repository;
 mod retention;
@@ -19,7 +21,9 @@ mod step;
 mod storage;
 mod volume;
 
+pub use chain::{Chain, Choice, Doubt, Loss};
 pub use keep::{Keep, KeepError};
+pub use manifest::{Contents, Manifest, Record, Sample, Writer};
 pub use outcome::{ErrorKind, Outcome, Report, StepError, printable};
 pub use repository::{Repository, RepositoryError};
 pub use retention::{SHRINK_FACTOR_MAX, expired};

@@ -49,6 +49,9 @@ pub struct Report {
     pub bytes: u64,
     /// Number of bytes by which the whole backup grew the repository, after a commit.
     pub added_bytes: u64,
+    /// The number of the manifest, after a commit.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub number: Option<u64>,
     /// Number of snapshots that the step removed.
     pub removed: u32,
     /// A problem that leaves the result usable, such as a failed cleanup.
@@ -89,6 +92,10 @@ pub enum ErrorKind {
     NoBucket,
     NoRepository,
     NoSnapshot,
+    /// The repository belongs to another cluster.
+    OtherWriter,
+    /// The repository lacks the cluster's last backup.
+    NoParent,
     Locked,
     /// Data in the repository is missing, or differs from its checksum.
     Damaged,
@@ -132,6 +139,16 @@ impl ErrorKind {
             ErrorKind::NoSnapshot => {
                 ("the snapshot does not exist", "list the snapshots, and choose another")
             }
+            ErrorKind::OtherWriter => (
+                "these backups belong to another cluster, so this cluster only reads them",
+                "if that cluster is gone, run `mezzo app backup NAME --take-over`; otherwise give \
+                 this cluster another prefix",
+            ),
+            ErrorKind::NoParent => (
+                "this cluster's last backup has vanished from the storage, or cannot be read",
+                "find out what has deleted it, such as a lifecycle rule of the bucket; then get it \
+                 back, or continue without it with `mezzo app backup NAME --take-over`",
+            ),
             ErrorKind::Locked => (
                 "another restic process has locked the backups",
                 "try again when it has ended; the lock of a dead machine expires after 30 minutes",

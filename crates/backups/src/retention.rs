@@ -69,11 +69,8 @@ fn has_all_volumes(snapshot: &Snapshot, later: &Snapshot) -> bool {
 }
 
 fn is_emptied(snapshot: &Snapshot, later: &Snapshot) -> bool {
-    snapshot.volumes.iter().any(|before| {
-        successor(before, later).is_some_and(|after| {
-            before.files > 0 && (after.files == 0 || after.bytes < before.bytes / SHRINK_FACTOR_MAX)
-        })
-    })
+    let mut volumes = snapshot.volumes.iter();
+    volumes.any(|before| successor(before, later).is_some_and(|after| before.is_emptied_in(after)))
 }
 
 fn successor<'a>(saved: &SavedVolume, later: &'a Snapshot) -> Option<&'a SavedVolume> {

@@ -3,9 +3,10 @@
 use std::fmt;
 use std::str::FromStr;
 
+use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use crate::{Repository, Volume, printable};
+use crate::{Manifest, Repository, SHRINK_FACTOR_MAX, Volume, printable};
 
 /// Enough for a hash in hexadecimal digits.
 const ID_BYTES_MAX: usize = 64;
@@ -86,6 +87,14 @@ pub struct Origin {
     pub apps: Vec<String>,
 }
 
+impl Origin {
+    /// Returns the time of the data, in whole seconds.
+    pub(crate) fn time(&self) -> Timestamp {
+        let seconds = i64::try_from(self.time_ms / 1000).unwrap_or_default();
+        Timestamp::from_second(seconds).unwrap_or_default()
+    }
+}
+
 /// A volume in a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -95,6 +104,13 @@ pub struct SavedVolume {
     pub bytes: u64,
     /// Number of the app's files, without directories.
     pub files: u64,
+}
+
+impl SavedVolume {
+    /// Returns whether a later copy has lost all files, or most of the data.
+    pub(crate) fn is_emptied_in(&self, later: &SavedVolume) -> bool {
+        self.files > 0 && (later.files == 0 || later.bytes < self.bytes / SHRINK_FACTOR_MAX)
+    }
 }
 
 /// A consistent copy of the volumes of one set.
@@ -132,6 +148,9 @@ impl Snapshot {
 pub struct Listing {
     /// The snapshots of the step's repository, oldest first.
     pub snapshots: Vec<Snapshot>,
+    /// The manifest of each snapshot, unless Mezzo 0.3 has made it.
+    #[serde(default)]
+    pub manifests: Vec<Manifest>,
     /// The repositories of all projects and apps in the storage.
     pub repositories: Vec<Repository>,
     /// Number of damaged snapshots. Any of them may be newer than all listed snapshots.

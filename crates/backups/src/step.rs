@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Keep, Origin, Repository, SnapshotId, Storage, Volume};
+use crate::{Keep, Origin, Repository, SnapshotId, Storage, Volume, Writer};
 
 /// Linux allows 128 KiB for a variable with its name.
 const PART_BYTES_MAX: usize = 120 << 10;
@@ -14,6 +14,10 @@ pub struct Step {
     pub storage: Storage,
     pub repository: Repository,
     pub action: Action,
+    /// `None` if the step only reads, or comes from Mezzo 0.3. It then checks no writer, and
+    /// commits no manifest.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub writer: Option<Writer>,
 }
 
 impl Step {
@@ -94,7 +98,8 @@ pub enum Action {
     ///
     /// The step then removes the snapshots that `keep` expires and the remains of other backups,
     /// and frees their space. A failure of this cleanup is only a warning, unless it finds that
-    /// data is missing. A move skips the cleanup, because its set is down.
+    /// data is missing. The same holds for the reading of the [sample](Writer::sample). A move
+    /// skips both, because its set is down.
     Commit {
         id: SnapshotId,
         volumes: Vec<Volume>,

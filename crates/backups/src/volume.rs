@@ -33,6 +33,14 @@ impl Volume {
     /// The directory in which a step's task has its volumes.
     pub const PARENT: &str = "/volumes";
 
+    /// Returns `data`, or `data[1]` for a replica's volume. Stored manifests depend on this form.
+    pub fn label(&self) -> String {
+        match self.index {
+            Some(index) => format!("{}[{index}]", self.name),
+            None => self.name.clone(),
+        }
+    }
+
     /// Returns the path at which a step's task must mount the volume.
     pub fn path(&self) -> String {
         format!("{}/{}", Volume::PARENT, self.directory())

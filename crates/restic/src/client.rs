@@ -5,7 +5,7 @@ use std::path::Path;
 use std::thread;
 use std::time::Duration;
 
-use mezzo_backups::{ErrorKind, Repository, StepError};
+use mezzo_backups::{ErrorKind, Repository, Sample, StepError};
 use serde::de::DeserializeOwned;
 
 use crate::call::Call;
@@ -256,6 +256,14 @@ impl<'a> Client<'a> {
             Call::transfer(&["forget", "--quiet", "--prune", "--"]).arguments(ids)
         };
         self.run_locked(&call, ignore).map(drop)
+    }
+
+    /// Checks that all snapshots are complete, and that a sample of the data has its checksums. No
+    /// other process may write meanwhile.
+    pub fn verify(&self, Sample { number, count }: Sample) -> Result<(), StepError> {
+        let call = Call::transfer(&["check", "--no-lock", "--quiet", "--with-cache"]);
+        self.run(&call.options("--read-data-subset", [format!("{number}/{count}")]), ignore)
+            .map(drop)
     }
 
     fn run<T: Send>(

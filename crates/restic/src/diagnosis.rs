@@ -19,7 +19,7 @@ const EXIT_LOCKED: i32 = 11;
 const EXIT_WRONG_PASSWORD: i32 = 12;
 
 /// Phrases of failures that no retry cures, in lower case. restic has no codes for these failures.
-const PHRASES: [(&str, ErrorKind); 23] = [
+const PHRASES: [(&str, ErrorKind); 24] = [
     ("no space left on device", ErrorKind::DiskFull),
     ("disk quota exceeded", ErrorKind::DiskFull),
     ("bucket does not exist", ErrorKind::NoBucket),
@@ -43,6 +43,7 @@ const PHRASES: [(&str, ErrorKind); 23] = [
     ("is damaged", ErrorKind::Damaged),
     ("has zero size", ErrorKind::Damaged),
     ("already contains", ErrorKind::Damaged),
+    ("repository contains errors", ErrorKind::Damaged),
 ];
 
 /// Beginnings of lines that report a failure, after which restic still exits with 0.

@@ -169,7 +169,7 @@ fn full_disk_of_the_target_fails_the_move() -> Result<()> {
 }
 
 /// Runs a shell `script`, which must fail and print `text`.
-fn check_refusal(machine: &Machine, script: &str, text: &str) -> Result<()> {
+pub(super) fn check_refusal(machine: &Machine, script: &str, text: &str) -> Result<()> {
     let error = machine.script(&format!("exec 2>&1; ! {{ {script}; }}"))?;
     ensure!(error.contains(text), "expected {text:?} from `{script}`, found: {error}");
     Ok(())

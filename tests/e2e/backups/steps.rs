@@ -8,8 +8,8 @@ use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context, Result, bail, ensure};
 use mezzo_backups::{
-    Action, ErrorKind, Kind, Listing, Origin, Outcome, Pass, Report, Repository, SnapshotId, Step,
-    StepError, Storage, Volume,
+    Action, ErrorKind, Kind, Listing, Origin, Outcome, Pass, Report, Repository, Sample,
+    SnapshotId, Step, StepError, Storage, Volume, Writer,
 };
 use mezzo_restic::Source;
 use mezzo_tests_harness::{BackupTools, S3Server, binary, output, retry};
@@ -67,6 +67,7 @@ struct Root {
     directory: TempDir,
     storage: Storage,
     password: &'static str,
+    writer: Option<Writer>,
 }
 
 impl Root {
@@ -80,7 +81,7 @@ impl Root {
             ca_certificate: Some(fs::read_to_string(s3.certificate())?),
             ..Storage::new(&format!("s3://{}/team", S3Server::BUCKET), S3Server::ACCESS_KEY)?
         };
-        Ok(Root { directory, storage, password: PASSWORD })
+        Ok(Root { directory, storage, password: PASSWORD, writer: None })
     }
 
     fn data(&self) -> PathBuf {
@@ -100,7 +101,8 @@ impl Root {
     /// Returns the result and the standard output of a step.
     fn try_run(&self, action: Action) -> Result<(Result<Report, StepError>, Vec<u8>)> {
         let repository = Repository::of("/shop");
-        let step = Step { storage: self.storage.clone(), repository, action };
+        let step =
+            Step { storage: self.storage.clone(), repository, action, writer: self.writer.clone() };
         let mut command = self.command(Step::PROGRAM);
         command.env(Step::VARIABLE, serde_json::to_string(&step)?).env("MESOS_SANDBOX", "/sandbox");
         command.envs(Step::split_definitions(&definitions()));
@@ -370,6 +372,36 @@ fn failures_name_their_cause() -> Result<()> {
 
     s3.write(&keys(&s3, "snapshots")?[0], &[0; 500])?;
     assert_ne!(root.list()?.unreadable, 0);
+    Ok(())
+}
+
+#[test]
+fn commit_reads_its_sample_of_the_old_data() -> Result<()> {
+    let (tools, s3) = start()?;
+    let mut root = Root::new(&tools, &s3, "a")?;
+    root.script("head -c 1000000 /dev/urandom >file")?;
+    root.run(commit(1, root.copy(1)?))?;
+
+    let pack = keys(&s3, "data")?.remove(0);
+    let mut content = s3.read(&pack)?;
+    content[1000] ^= 1;
+    s3.write(&pack, &content)?;
+
+    // restic assigns a pack to a share by the first byte of its id.
+    let name = pack.rsplit('/').next().context("no name")?;
+    let damaged = u32::from_str_radix(&name[..2], 16)? % 2 + 1;
+    let reader = |number| {
+        let sample = Some(Sample { number, count: 2 });
+        Some(Writer { cluster: "a".to_owned(), takes_over: true, sample, ..Writer::default() })
+    };
+
+    let pass = root.copy(2)?;
+    root.writer = reader(3 - damaged);
+    let report = root.run(commit(2, pass.clone()))?;
+    assert_eq!((report.number, report.warning), (Some(1), None));
+
+    root.writer = reader(damaged);
+    assert_eq!(root.failure(commit(2, pass))?, ErrorKind::Damaged);
     Ok(())
 }
 

@@ -3,11 +3,11 @@
 use hyper::Method;
 use mezzo_apps_model::api::PREFIX;
 use mezzo_apps_model::backup::{
-    DEFINITIONS_FORMAT, ForgetBackups, InspectBackups, Operation, RoleStorage, SnapshotDefinitions,
-    StepTask,
+    ChooseBackup, ChosenBackup, DEFINITIONS_FORMAT, ForgetBackups, InspectBackups, Operation,
+    RoleStorage, SnapshotDefinitions, StepTask,
 };
 use mezzo_apps_model::{App, PathId};
-use mezzo_backups::{Listing, Repository, Snapshot, SnapshotId};
+use mezzo_backups::{Listing, Repository, SnapshotId};
 use serde::Serialize;
 use serde_json::json;
 
@@ -56,24 +56,35 @@ impl<'a> Archive<'a> {
     pub async fn histories(&self, scope: &Scope) -> Result<Vec<History>, Failure> {
         // Each listing also names the other repositories.
         let first = scope.likely_owner();
-        let Listing { snapshots, repositories, unreadable } = self.listing(&first).await?;
-        let mut histories = vec![History::new(first.clone(), snapshots, unreadable)];
+        let mut listing = self.listing(&first).await?;
+        let repositories = std::mem::take(&mut listing.repositories);
+        let mut histories = vec![History::new(first.clone(), listing)];
 
         let owners = repositories.iter().filter_map(|name| name.owner()?.parse::<PathId>().ok());
         for owner in owners.filter(|owner| *owner != first && scope.may_use(owner)) {
-            let listing = self.listing(&owner).await?;
-            histories.push(History::new(owner, listing.snapshots, listing.unreadable));
+            let listing = Listing { repositories: Vec::new(), ..self.listing(&owner).await? };
+            histories.push(History::new(owner, listing));
         }
         Ok(histories)
     }
 
-    /// Returns the apps and jobs that were stored with a snapshot.
-    pub async fn definitions(
+    /// Lets the scheduler choose a backup.
+    pub async fn choose(
         &self,
-        owner: &PathId,
-        snapshot: &Snapshot,
-    ) -> Result<Vec<App>, Failure> {
-        let json = self.output(owner, Some(snapshot.id.clone())).await?;
+        History { owner, listing }: &History,
+        number: Option<u64>,
+        force: bool,
+    ) -> Result<ChosenBackup, Failure> {
+        let role = self.role().to_owned();
+        let request =
+            ChooseBackup { role, owner: owner.clone(), listing: listing.clone(), number, force };
+        let path = format!("{PREFIX}/backup-storage/choose");
+        Ok(self.client.call(Method::POST, &path, Some(json!(request))).await?)
+    }
+
+    /// Returns the apps and jobs that were stored with a snapshot.
+    pub async fn definitions(&self, owner: &PathId, id: &SnapshotId) -> Result<Vec<App>, Failure> {
+        let json = self.output(owner, Some(id.clone())).await?;
         let file = DEFINITIONS_FORMAT.read::<SnapshotDefinitions<App>>(&json);
         Ok(file.map_err(|error| unreadable(owner, &error))?.apps)
     }

@@ -208,10 +208,6 @@ impl Definitions {
     pub fn announce(&self) {
         for app in &self.apps {
             note(&format!("{}: create from its stored definition", app.id));
-            if app.mezzo.backup.is_some() {
-                let id = &app.id;
-                warn(&format!("{id} resumes its backups; no other cluster may use this storage"));
-            }
         }
         for remark in &self.remarks {
             warn(remark);

@@ -12,8 +12,9 @@ use serde_json::json;
 
 use super::archive::Archive;
 use super::definitions::{Definitions, awaits_restore};
-use super::history::History;
-use super::scope::Scope;
+use super::found::{self, Found, overrule};
+use super::history::{History, volume_names};
+use super::scope::{Scope, mounts_any};
 use super::selection::{Choice, Selection};
 use super::{RoleFlag, moves, operations};
 use crate::app::client::{Client, RequestError};
@@ -25,20 +26,20 @@ use crate::output::failure::{Failure, note, warn};
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 The apps keep running until the new volumes are complete, and then restart on them. If NAME has no \
-apps, they are created from the definitions in the snapshot.
+apps, they are created from the definitions in the backup. While only some volumes are lost, only \
+those are restored.
 
 Examples:
   mezzo app restore shop/db --wait
+  mezzo app restore shop --backup 12 --wait
   mezzo app restore shop/db --snapshot 3f2a --wait
   mezzo app restore staging --from shop --wait")]
 pub(in crate::app) struct RestoreArguments {
     #[command(flatten)]
     app: Name,
 
-    /// ID of a snapshot, or its beginning; may be repeated for different volumes [default: the
-    /// newest snapshot of each set of volumes]
-    #[arg(long = "snapshot", value_name = "ID")]
-    snapshots: Vec<SnapshotId>,
+    #[command(flatten)]
+    wish: Wish,
 
     /// App or project whose snapshots to restore [default: NAME]
     #[arg(long, value_name = "NAME")]
@@ -53,8 +54,8 @@ pub(in crate::app) struct RestoreArguments {
     #[arg(long)]
     volumes_only: bool,
 
-    /// Restore the newest snapshot even if a volume has shrunk or was created anew, or if other
-    /// snapshots are damaged. Restore several replicas while they run.
+    /// Restore the latest backup even if a volume has shrunk or was created anew, or if snapshots
+    /// are damaged or missing. Restore several replicas while they run.
     #[arg(long)]
     force: bool,
 
@@ -69,8 +70,25 @@ pub(in crate::app) struct RestoreArguments {
     wait: WaitFlags,
 }
 
+/// The data that a user asks for.
+#[derive(Debug, clap::Args)]
+struct Wish {
+    /// Number of a backup, from `mezzo app backups` [default: the last backup of this cluster's
+    /// data, or in a new cluster the latest backup]
+    #[arg(long, value_name = "NUMBER", conflicts_with = "snapshots")]
+    backup: Option<u64>,
+
+    /// ID of a single snapshot, or its beginning; may be repeated for different volumes.
+    #[arg(long = "snapshot", value_name = "ID")]
+    snapshots: Vec<SnapshotId>,
+
+    /// Also restore the intact volumes while other volumes are lost.
+    #[arg(long)]
+    all: bool,
+}
+
 pub(super) async fn run(client: &Client, arguments: RestoreArguments) -> Result<(), Failure> {
-    let RestoreArguments { app, snapshots, from, to, volumes_only, force, dry_run, role, wait } =
+    let RestoreArguments { app, wish, from, to, volumes_only, force, dry_run, role, wait } =
         arguments;
     let target = Scope::fetch(client, app.id.find_project(client).await?).await?;
     let source = Scope::fetch(client, from.unwrap_or(app.id).find_project(client).await?).await?;
@@ -78,23 +96,7 @@ pub(super) async fn run(client: &Client, arguments: RestoreArguments) -> Result<
 
     let archive = Archive::open(client, &target, role.role).await?;
     let histories = archive.histories(&source).await?;
-    if let Some(damage) = histories.iter().find_map(History::damage)
-        && snapshots.is_empty()
-    {
-        let doubt = Failure::new(format!("{damage}, so the newest snapshot may be missing"))
-            .hint("choose from `mezzo app backups` with --snapshot, or confirm with --force");
-        overrule(Err(doubt), force)?;
-    }
-
-    let selection = Selection::new(&histories, &source, &target, &snapshots)?;
-    if selection.choices.is_empty() {
-        return Err(Failure::new(archive.absence(&source))
-            .hint("--from names the app or project of the backups, and --role their role"));
-    }
-
-    if snapshots.is_empty() {
-        overrule(selection.check_for_loss(), force)?;
-    }
+    let selection = select(&archive, &histories, [&source, &target], &wish, force).await?;
     for choice in &selection.choices {
         note(&choice.to_string());
     }
@@ -132,15 +134,49 @@ pub(super) async fn run(client: &Client, arguments: RestoreArguments) -> Result<
     Ok(())
 }
 
-/// With `force`, turns a refusal into a warning. The user may have confirmed another refusal.
-fn overrule(verdict: Result<(), Failure>, force: bool) -> Result<(), Failure> {
-    match verdict {
-        Err(refusal) if force => {
-            warn(&refusal.without_hint());
-            Ok(())
-        }
-        verdict => verdict,
+async fn select<'a>(
+    archive: &Archive<'_>,
+    histories: &'a [History],
+    [source, target]: [&Scope; 2],
+    wish: &Wish,
+    force: bool,
+) -> Result<Selection<'a>, Failure> {
+    let mut found = if wish.snapshots.is_empty() {
+        found::of_backup(archive, histories, source, wish.backup, force).await?
+    } else {
+        found::named(histories, source, &wish.snapshots)?
+    };
+    if found.is_empty() {
+        let damage = histories.iter().find_map(History::damage);
+        return Err(Failure::new(damage.unwrap_or_else(|| archive.absence(source)))
+            .hint("--from names the app or project of the backups, and --role their role"));
     }
+
+    let is_in_place = source.id == target.id;
+    let mut spared = Vec::new();
+    if wish.backup.is_none() {
+        if is_in_place && !wish.all && found.iter().any(|own| !own.is_intact) {
+            spared.extend(found.extract_if(.., |own| own.is_intact));
+        }
+        if !spared.is_empty() {
+            overrule(found::check_for_users(&found, source), force)?;
+        }
+        overrule(found::check_for_loss(&found, source), force)?;
+    }
+
+    for Found { history, snapshot, .. } in &spared {
+        let owner = &history.owner;
+        let names = volume_names(snapshot, ", ");
+        note(&format!("{owner}: leave {names} alone, which is not lost; --all restores it too"));
+    }
+    if is_in_place && found.iter().any(|own| own.needs_take_over) {
+        warn(&format!(
+            "these backups belong to another cluster, so this cluster makes no backups of {id}; if \
+             that cluster is gone, run `mezzo app backup {id} --take-over` after the restore",
+            id = target.id
+        ));
+    }
+    Selection::new(found, spared, source, target)
 }
 
 /// Returns the commands that return to the current volumes. Only a project's volumes can return,
@@ -198,21 +234,31 @@ async fn stored_definitions(
     Ok(definitions)
 }
 
-/// The newest snapshot of each owner decides which apps exist. An app with data gets the definition
-/// from the snapshot of its data, because another version may be unable to read that data.
+/// The backup of each owner, or its newest named snapshot, decides which apps exist. An app with
+/// older data gets the definition from the snapshot of that data, because another version may be
+/// unable to read it.
 async fn stored_apps(archive: &Archive<'_>, choices: &[Choice<'_>]) -> Result<Vec<App>, Failure> {
+    let deciding = choices.iter().map(|choice| (&choice.history.owner, &choice.definitions));
+    let deciding = BTreeMap::from_iter(deciding);
+
+    // An app with persistent volumes comes after its project, and so replaces that definition.
     let mut apps = BTreeMap::new();
-    let mut known_owners = Vec::new();
+    for (owner, id) in &deciding {
+        let stored = archive.definitions(owner, id).await?;
+        apps.extend(stored.into_iter().map(|app| (app.id.clone(), app)));
+    }
 
     for Choice { history, snapshot, .. } in choices.iter().rev() {
-        let is_newest = !known_owners.contains(&&history.owner);
-        known_owners.push(&history.owner);
-
-        for app in archive.definitions(&history.owner, snapshot).await? {
-            let is_user = snapshot.origin.apps.iter().any(|id| id == app.id.as_str());
-            let is_wanted = if apps.contains_key(&app.id) { is_user } else { is_newest };
-            if is_wanted {
-                apps.insert(app.id.clone(), app);
+        if deciding.get(&history.owner) == Some(&&snapshot.id) {
+            continue;
+        }
+        for app in archive.definitions(&history.owner, &snapshot.id).await? {
+            let is_user =
+                |known: &&mut App| known.id == history.owner || mounts_any(known, snapshot);
+            if snapshot.origin.apps.iter().any(|id| id == app.id.as_str())
+                && let Some(known) = apps.get_mut(&app.id).filter(is_user)
+            {
+                *known = app;
             }
         }
     }

@@ -55,16 +55,25 @@ impl Scope {
         owner.is_within(&self.id) || (!self.is_group() && self.id.parent().as_ref() == Some(owner))
     }
 
-    /// Returns whether the name selects a snapshot from a repository that it
+    /// Returns whether the name selects a snapshot from the repository of `owner`, which it
     /// [may use](Self::may_use).
-    pub fn covers(&self, snapshot: &Snapshot) -> bool {
+    pub fn covers(&self, owner: &PathId, snapshot: &Snapshot) -> bool {
         // The volumes decide, because a service may have been renamed since the backup.
         if let Some(app) = self.app().filter(|app| app.has_mounts()) {
             return mounts_any(app, snapshot);
         }
 
         let is_within = |app: &String| app.parse().is_ok_and(|id: PathId| id.is_within(&self.id));
-        self.is_group() || snapshot.origin.apps.iter().any(is_within)
+        owner.is_within(&self.id) || snapshot.origin.apps.iter().any(is_within)
+    }
+
+    /// Returns whether the name certainly selects a volume of `owner`, such as `data[1]`.
+    pub fn stands_for(&self, owner: &PathId, label: &str) -> bool {
+        let name = label.split('[').next();
+        match self.app().filter(|app| app.has_mounts()) {
+            Some(app) => app.mounts().iter().any(|mount| Some(mount.name.as_str()) == name),
+            None => owner.is_within(&self.id),
+        }
     }
 }
 
@@ -76,9 +85,11 @@ pub(super) fn mounts_any(app: &App, snapshot: &Snapshot) -> bool {
 
 #[cfg(test)]
 pub(super) mod tests {
+    use mezzo_backups::Listing;
     use serde_json::{Value, json};
 
     use super::*;
+    use crate::app::backup::history::History;
 
     pub fn scope(id: &str, apps: Value) -> Scope {
         Scope { id: id.parse().unwrap(), apps: serde_json::from_value(apps).unwrap(), role: None }
@@ -97,6 +108,10 @@ pub(super) mod tests {
             "addedBytes": 0,
         });
         serde_json::from_value(snapshot).unwrap()
+    }
+
+    pub fn history(owner: &str, snapshots: Vec<Snapshot>) -> History {
+        History::new(owner.parse().unwrap(), Listing { snapshots, ..Listing::default() })
     }
 
     fn owners(scope: &Scope) -> Vec<&'static str> {
@@ -118,10 +133,22 @@ pub(super) mod tests {
         let of_former_name = snapshot("1", "/shop/postgres", "data");
         let of_former_volume = snapshot("2", "/shop/db", "uploads");
 
-        let existing = scope("/shop/db", json!([mounting("/shop/db", "data")]));
-        assert!(existing.covers(&of_former_name) && !existing.covers(&of_former_volume));
+        let shop = "/shop".parse().unwrap();
+        let covered =
+            |scope: Scope| [&of_former_name, &of_former_volume].map(|own| scope.covers(&shop, own));
 
-        let missing = scope("/shop/db", json!([]));
-        assert!(!missing.covers(&of_former_name) && missing.covers(&of_former_volume));
+        assert_eq!(
+            covered(scope("/shop/db", json!([mounting("/shop/db", "data")]))),
+            [true, false]
+        );
+        assert_eq!(covered(scope("/shop/db", json!([]))), [false, true]);
+    }
+
+    #[test]
+    fn removed_project_selects_the_snapshots_of_its_unmounted_volumes() {
+        let mut unmounted = snapshot("1", "/shop/db", "data");
+        unmounted.origin.apps.clear();
+
+        assert!(scope("/shop", json!([])).covers(&"/shop".parse().unwrap(), &unmounted));
     }
 }

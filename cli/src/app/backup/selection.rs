@@ -1,4 +1,4 @@
-//! Decides which snapshots a restore uses, and which projects and apps get them.
+//! Decides which projects and apps get the snapshots of a restore.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -6,21 +6,26 @@ use std::fmt;
 use mezzo_apps_model::{App, PathId};
 use mezzo_backups::{Snapshot, SnapshotId};
 
-use super::history::{History, find, key, time_of, volume_name};
+use super::found::Found;
+use super::history::{History, time_of, volume_names};
 use super::scope::{Scope, mounts_any};
 use crate::app::list::relative;
-use crate::output::failure::{Failure, warn};
+use crate::output::failure::Failure;
 
 /// The snapshots of a restore.
 pub(super) struct Selection<'a> {
     /// Oldest first. No two snapshots have a common volume.
     pub choices: Vec<Choice<'a>>,
     pub renaming: Renaming,
+    /// The snapshots of the volumes that stay as they are.
+    spared: Vec<Snapshot>,
 }
 
 pub(super) struct Choice<'a> {
     pub history: &'a History,
-    pub snapshot: &'a Snapshot,
+    pub snapshot: Snapshot,
+    /// The snapshot that has the definitions of its apps.
+    pub definitions: SnapshotId,
     /// The project or app that gets the volumes.
     pub target: PathId,
 }
@@ -32,67 +37,37 @@ pub(super) struct Renaming {
 }
 
 impl<'a> Selection<'a> {
-    /// Selects the snapshots of `source` whose ids begin with `prefixes`, or else the newest
-    /// snapshot of each set. Refuses to replace volumes that the name `target` does not stand for.
+    /// Refuses to replace volumes that the name `target` does not stand for.
     pub fn new(
-        histories: &'a [History],
+        mut found: Vec<Found<'a>>,
+        spared: Vec<Found<'a>>,
         source: &Scope,
         target: &Scope,
-        prefixes: &[SnapshotId],
     ) -> Result<Selection<'a>, Failure> {
-        let mut found = Vec::new();
-        for prefix in prefixes {
-            found.push(find(histories, source, prefix)?);
-        }
-        if prefixes.is_empty() {
-            for history in histories {
-                let newest = history.newest(|snapshot| source.covers(snapshot));
-                found.extend(newest.into_iter().map(|snapshot| (history, snapshot)));
-            }
-            drop_inner_projects(&mut found, &source.id);
-        }
-        found.sort_by_key(|(_, snapshot)| snapshot.origin.time_ms);
+        found.sort_by_key(|own| own.snapshot.origin.time_ms);
 
-        let is_service = found.iter().any(|(history, _)| !history.owner.is_within(&source.id));
+        let is_service = found.iter().any(|own| !own.history.owner.is_within(&source.id));
         let renaming = Renaming::new(source, target, is_service)?;
 
         let mut choices = Vec::new();
-        for (history, snapshot) in found {
-            let choice = Choice { history, snapshot, target: renaming.apply(&history.owner)? };
+        for Found { history, snapshot, definitions, .. } in found {
+            let owner = renaming.apply(&history.owner)?;
+            let choice = Choice { history, snapshot, definitions, target: owner };
             choice.check_target(target)?;
             choices.push(choice);
         }
         check_disjoint(&choices)?;
-        Ok(Selection { choices, renaming })
+
+        let spared = spared.into_iter().map(|own| own.snapshot).collect();
+        Ok(Selection { choices, renaming, spared })
     }
 
-    /// Refuses to choose if a snapshot may be from after the loss that the user wants to undo.
-    pub fn check_for_loss(&self) -> Result<(), Failure> {
-        let mut losses = Vec::new();
-        // The flags also name the other sets, which `--snapshot` would otherwise leave out.
-        let mut flags = BTreeSet::new();
-        for Choice { history, snapshot, .. } in &self.choices {
-            let loss = history.loss(snapshot);
-            let before_loss = loss.as_ref().map_or(*snapshot, |loss| loss.earlier);
-            flags.insert(format!("--snapshot {}", before_loss.id));
-            losses.extend(loss.map(|loss| loss.to_string()));
-        }
-        if losses.is_empty() {
-            return Ok(());
-        }
-
-        Err(Failure::new(losses.join("\n")).hint(format!(
-            "choose the earlier data with {}, or the newest data with --force; `mezzo app backups \
-             {}` lists all snapshots",
-            Vec::from_iter(flags).join(" "),
-            self.renaming.from
-        )))
-    }
-
-    /// Returns whether `owner` gets the volume with this name and index.
+    /// Returns whether `owner` will have the volume with this name and index.
     pub fn has_volume(&self, owner: &PathId, name: &str, index: Option<u32>) -> bool {
         let choices = self.choices.iter().filter(|choice| choice.target == *owner);
-        choices.flat_map(|choice| &choice.snapshot.volumes).any(|saved| key(saved) == (name, index))
+        let snapshots = choices.map(|choice| &choice.snapshot).chain(&self.spared);
+        let mut volumes = snapshots.flat_map(|snapshot| &snapshot.volumes);
+        volumes.any(|saved| saved.volume.name == name && saved.volume.index == index)
     }
 
     /// Returns whether the original of `app` has mounted a volume of these snapshots.
@@ -104,36 +79,12 @@ impl<'a> Selection<'a> {
     }
 }
 
-/// The project `shop` of the role `shop` is also the group of the role's other projects. If a name
-/// has snapshots of its own apps, it therefore stands only for those.
-fn drop_inner_projects(found: &mut Vec<(&History, &Snapshot)>, id: &PathId) {
-    let is_own = |&(history, snapshot): &(&History, &Snapshot)| {
-        history.owner == *id
-            || (is_of_app(history, snapshot) && history.owner.parent().as_ref() == Some(id))
-    };
-    if !found.iter().any(is_own) {
-        return;
-    }
-
-    let inner = found.iter().filter(|entry| !is_own(entry)).map(|(history, _)| &history.owner);
-    for owner in BTreeSet::from_iter(inner) {
-        warn(&format!(
-            "{owner} is left out, because it is another project; restore it by its name"
-        ));
-    }
-    found.retain(is_own);
-}
-
-fn is_of_app(history: &History, snapshot: &Snapshot) -> bool {
-    snapshot.origin.apps.iter().any(|app| app == history.owner.as_str())
-}
-
 fn check_disjoint(choices: &[Choice]) -> Result<(), Failure> {
     let mut seen = BTreeSet::new();
     for Choice { snapshot, target, .. } in choices {
         for saved in &snapshot.volumes {
-            if !seen.insert((target, key(saved))) {
-                let name = volume_name(saved);
+            let name = saved.volume.label();
+            if !seen.insert((target, name.clone())) {
                 return Err(Failure::new(format!("two of the snapshots have the volume {name}"))
                     .hint("give one --snapshot for each set of volumes"));
             }
@@ -145,7 +96,7 @@ fn check_disjoint(choices: &[Choice]) -> Result<(), Failure> {
 impl Choice<'_> {
     /// Returns whether the snapshot has the persistent volumes of an app's instance.
     pub fn is_of_app(&self) -> bool {
-        is_of_app(self.history, self.snapshot)
+        self.history.is_of_app(&self.snapshot)
     }
 
     /// Returns whether `app` will mount a volume of the snapshot.
@@ -153,7 +104,7 @@ impl Choice<'_> {
         if self.is_of_app() {
             return app.id == self.target;
         }
-        app.volume_project() == self.target && mounts_any(app, self.snapshot)
+        app.volume_project() == self.target && mounts_any(app, &self.snapshot)
     }
 
     fn check_target(&self, named: &Scope) -> Result<(), Failure> {
@@ -172,8 +123,7 @@ impl Choice<'_> {
 
     /// Returns `data, wal of /shop`.
     fn volumes(&self) -> String {
-        let names = Vec::from_iter(self.snapshot.volumes.iter().map(volume_name));
-        format!("{} of {}", names.join(", "), self.history.owner)
+        format!("{} of {}", volume_names(&self.snapshot, ", "), self.history.owner)
     }
 }
 
@@ -228,7 +178,8 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::app::backup::scope::tests::{mounting, scope, snapshot};
+    use crate::app::backup::found;
+    use crate::app::backup::scope::tests::{history, mounting, scope, snapshot};
 
     /// Returns the snapshots and their targets, as in `a2>/shop`.
     fn select(source: &str, target: &str, apps: Value, prefixes: &[&str]) -> Option<String> {
@@ -237,19 +188,19 @@ mod tests {
             snapshot("a2", "/shop/db", "data"),
             snapshot("b1", "/shop/web", "uploads"),
         ];
-        let histories = [History::new("/shop".parse().unwrap(), snapshots, 0)];
+        let histories = [history("/shop", snapshots)];
         let prefixes = Vec::from_iter(prefixes.iter().map(|prefix| prefix.parse().unwrap()));
 
         let source = scope(source, json!([]));
-        let selection =
-            Selection::new(&histories, &source, &scope(target, apps), &prefixes).ok()?;
+        let found = found::named(&histories, &source, &prefixes).ok()?;
+        let selection = Selection::new(found, Vec::new(), &source, &scope(target, apps)).ok()?;
         let choices = selection.choices.iter();
         let words = choices.map(|choice| format!("{}>{}", choice.snapshot.id, choice.target));
         Some(Vec::from_iter(words).join(" "))
     }
 
     #[test]
-    fn names_select_the_newest_snapshot_of_each_set() {
+    fn names_decide_which_project_gets_the_snapshots() {
         for (source, target, apps, expected) in [
             ("/shop", "/shop", json!([]), "a2>/shop b1>/shop"),
             ("/shop", "/test", json!([]), "a2>/test b1>/test"),
@@ -257,7 +208,9 @@ mod tests {
             ("/shop/db", "/test/pg", json!([mounting("/test/pg", "data")]), "a2>/test"),
             ("/shop/db", "/test", json!([mounting("/test/pg", "data")]), "a2>/test"),
         ] {
-            assert_eq!(select(source, target, apps, &[]).as_deref(), Some(expected), "{target}");
+            let prefixes = Vec::from_iter(expected.split(' ').map(|choice| &choice[..2]));
+            let selected = select(source, target, apps, &prefixes);
+            assert_eq!(selected.as_deref(), Some(expected), "{target}");
         }
     }
 
@@ -265,58 +218,9 @@ mod tests {
     fn refuses_to_replace_the_volumes_of_an_unnamed_app() {
         let cache = json!([mounting("/test/cache", "cache")]);
 
-        assert_eq!(select("/shop/db", "/shop/copy", json!([]), &[]), None);
-        assert_eq!(select("/shop/db", "/test/cache", cache.clone(), &[]), None);
-        assert_eq!(select("/shop", "/test/cache", cache, &[]), None);
-    }
-
-    /// Returns the refusal to restore the newest snapshots. The volume `data` had the lineage `a`
-    /// in the snapshot `a1`, and `volume` describes it in the snapshot `a2`.
-    fn doubt(volume: Value, bytes: u64) -> Option<String> {
-        let mut snapshots = vec![
-            snapshot("a1", "/shop/db", "data"),
-            snapshot("a2", "/shop/db", "data"),
-            snapshot("b1", "/shop/web", "uploads"),
-        ];
-        snapshots[0].volumes[0].bytes = 100;
-        snapshots[1].volumes[0].bytes = bytes;
-        snapshots[1].volumes[0].volume = serde_json::from_value(volume).unwrap();
-        let histories = [History::new("/shop".parse().unwrap(), snapshots, 0)];
-        let shop = scope("/shop", json!([]));
-
-        let selection = Selection::new(&histories, &shop, &shop, &[]).unwrap();
-        selection.check_for_loss().err().map(|failure| format!("{failure:?}"))
-    }
-
-    #[test]
-    fn refuses_to_choose_between_a_new_volume_and_its_predecessor() {
-        let refusal = doubt(json!({ "name": "data", "lineage": "new" }), 100).unwrap();
-
-        assert!(refusal.contains("--snapshot a1 --snapshot b1"), "{refusal}");
-        assert!(refusal.contains("--force"), "{refusal}");
-    }
-
-    #[test]
-    fn accepts_the_newest_snapshot_after_a_move_or_a_restore() {
-        let moved = json!({ "name": "data", "lineage": "a" });
-        let restored = json!({ "name": "data", "lineage": "new", "chosen": true });
-
-        assert_eq!(doubt(moved, 40), None);
-        assert_eq!(doubt(restored, 40), None);
-    }
-
-    #[test]
-    fn project_does_not_restore_the_projects_in_its_group() {
-        let histories = ["/shop", "/shop/trial"].map(|owner| {
-            let snapshots = vec![snapshot("1", &format!("{owner}/db"), "data")];
-            History::new(owner.parse().unwrap(), snapshots, 0)
-        });
-        let shop = scope("/shop", json!([]));
-
-        let selection = Selection::new(&histories, &shop, &shop, &[]).unwrap();
-
-        let targets = selection.choices.iter().map(|choice| choice.target.as_str());
-        assert_eq!(Vec::from_iter(targets), ["/shop"]);
+        assert_eq!(select("/shop/db", "/shop/copy", json!([]), &["a2"]), None);
+        assert_eq!(select("/shop/db", "/test/cache", cache.clone(), &["a2"]), None);
+        assert_eq!(select("/shop", "/test/cache", cache, &["a2", "b1"]), None);
     }
 
     #[test]

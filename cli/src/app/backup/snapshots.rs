@@ -1,12 +1,12 @@
 //! `mezzo app backups`.
 
 use mezzo_apps_model::PathId;
-use mezzo_backups::{Snapshot, SnapshotId};
+use mezzo_backups::{Manifest, Snapshot, SnapshotId};
 use serde::Serialize;
 
 use super::RoleFlag;
 use super::archive::Archive;
-use super::history::{self, History, time_of, volume_name};
+use super::history::{self, History, time_of, volume_names};
 use super::scope::Scope;
 use crate::app::client::Client;
 use crate::app::list::relative;
@@ -41,14 +41,13 @@ pub(super) async fn run(client: &Client, arguments: BackupsArguments) -> Result<
     if !rm.is_empty() {
         for prefix in &rm {
             let (history, snapshot) = history::find(&histories, &scope, prefix)?;
-            rows.push(SnapshotRow { owner: &history.owner, snapshot });
+            rows.push(SnapshotRow::new(history, snapshot));
         }
         return remove(client, &archive, &rows, force).await;
     }
 
     for history in &histories {
-        let snapshots = history.snapshots.iter().filter(|snapshot| scope.covers(snapshot));
-        rows.extend(snapshots.map(|snapshot| SnapshotRow { owner: &history.owner, snapshot }));
+        rows.extend(history.covered(&scope).map(|snapshot| SnapshotRow::new(history, snapshot)));
     }
     rows.sort_by_key(|row| row.snapshot.origin.time_ms);
 
@@ -81,13 +80,25 @@ async fn remove(
 struct SnapshotRow<'a> {
     /// The project, or the app with persistent volumes.
     owner: &'a PathId,
+    /// The number of the backup that has made the snapshot; `None` for Mezzo 0.3.
+    backup: Option<u64>,
+    cluster: Option<&'a str>,
     #[serde(flatten)]
     snapshot: &'a Snapshot,
 }
 
+impl<'a> SnapshotRow<'a> {
+    fn new(history: &'a History, snapshot: &'a Snapshot) -> SnapshotRow<'a> {
+        let manifest = history.manifest(snapshot);
+        let backup = manifest.map(|manifest| manifest.number);
+        let cluster = manifest.map(Manifest::short_cluster);
+        SnapshotRow { owner: &history.owner, backup, cluster, snapshot }
+    }
+}
+
 impl Row for SnapshotRow<'_> {
     const HEADINGS: &'static [&'static str] =
-        &["ID", "TIME", "AGE", "KIND", "SIZE", "ADDED", "OWNER", "VOLUMES"];
+        &["ID", "TIME", "AGE", "KIND", "SIZE", "ADDED", "OWNER", "VOLUMES", "BACKUP", "CLUSTER"];
 
     fn cells(&self) -> Vec<String> {
         let snapshot = self.snapshot;
@@ -99,7 +110,9 @@ impl Row for SnapshotRow<'_> {
             mezzo_text::bytes(snapshot.bytes()),
             mezzo_text::bytes(snapshot.added_bytes),
             self.owner.to_string(),
-            Vec::from_iter(snapshot.volumes.iter().map(volume_name)).join(","),
+            volume_names(snapshot, ","),
+            self.backup.map_or("-".to_owned(), |number| number.to_string()),
+            self.cluster.unwrap_or("-").to_owned(),
         ]
     }
 }

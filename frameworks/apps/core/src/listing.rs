@@ -55,12 +55,14 @@ impl Listing {
         self.position(id).is_none() && !self.is_absent(id)
     }
 
+    /// Returns whether an agent is registered, and has a volume.
+    pub(crate) fn has_volume(&self, agent: &AgentId, volume: &VolumeId) -> bool {
+        self.agent(agent).is_some_and(|agent| holds(agent, volume))
+    }
+
     /// Returns the registered agent that has a volume.
     pub(crate) fn holder(&self, volume: &VolumeId) -> Option<&AgentId> {
-        let holder = self.agents.iter().find(|agent| {
-            agent.total.iter().any(|resource| resource.persistence_id() == Some(volume.as_str()))
-        });
-        holder.map(|agent| &agent.id)
+        self.agents.iter().find(|agent| holds(agent, volume)).map(|agent| &agent.id)
     }
 
     pub(super) fn position(&self, id: &AgentId) -> Option<usize> {
@@ -70,4 +72,8 @@ impl Listing {
     pub(super) fn agent(&self, id: &AgentId) -> Option<&ListedAgent> {
         self.agents.get(self.position(id)?)
     }
+}
+
+fn holds(agent: &ListedAgent, volume: &VolumeId) -> bool {
+    agent.total.iter().any(|resource| resource.persistence_id() == Some(volume.as_str()))
 }

@@ -17,6 +17,8 @@
 //! need not know of operations. An operation fails if it loses a volume or an agent that it needs.
 //! The time without a master counts toward no limit.
 
+mod backup_choice;
+mod chains;
 mod data;
 mod destination;
 mod migration;
@@ -43,7 +45,8 @@ use std::time::Duration;
 
 use mezzo_apps_model::api::{SecretUse, SecretUseKind};
 use mezzo_apps_model::backup::{
-    self, DataSet, OperationKind, OperationPhase, RoleStorage, SetBackups,
+    self, ChooseBackup, ChosenBackup, DataSet, OperationKind, OperationPhase, RoleStorage,
+    SetBackups,
 };
 use mezzo_apps_model::{App, PathId, Timestamp};
 use mezzo_apps_volumes::{Selector, Volumes};
@@ -71,7 +74,7 @@ use crate::round::Round;
 use crate::store::{Snapshot, Store, Table};
 use crate::timers::Timer;
 use crate::wakeups::Wakeups;
-use crate::{Error, OperationError, StopAnswer, StopCheck};
+use crate::{Error, Listing, OperationError, StopAnswer, StopCheck, VolumeId};
 
 /// Time for which clients can read the result of an operation.
 const RETENTION: Duration = Duration::from_secs(3600);
@@ -99,8 +102,10 @@ impl Operations {
         store: &mut Store,
         volumes: &mut Volumes,
     ) -> Operations {
-        let mut operations =
-            Operations { storages: Storages::restore(snapshot), ..Operations::default() };
+        let mut operations = Operations {
+            storages: Storages::restore(snapshot, volumes, store),
+            ..Operations::default()
+        };
 
         let mut stored = snapshot.read::<RunningOperation>(Table::Operations);
         stored.sort_by_key(RunningOperation::sequence);
@@ -117,12 +122,22 @@ impl Operations {
         for operation in operations.filter(|operation| !operation.phase().has_ended()) {
             operation.distrust(parts);
         }
+        self.storages.chains.distrust(&mut parts.round.store);
     }
 
     // Requests
 
     pub fn plan(&self, request: OperationRequest, view: View) -> Result<OperationPlan, Error> {
         Planner { operations: self, view }.plan(request)
+    }
+
+    pub fn choose_backup(
+        &self,
+        request: &ChooseBackup,
+        agents: &Listing,
+        view: View,
+    ) -> Result<ChosenBackup, Error> {
+        Ok(backup_choice::choose(request, &self.storages.chains, agents, view)?)
     }
 
     /// Queues the operations of a plan, and returns their ids.
@@ -252,6 +267,24 @@ impl Operations {
         }
     }
 
+    /// Takes note of volumes to which a user has returned. A restore takes their last backups.
+    pub fn note_choice(&mut self, ids: &[VolumeId], parts: &mut Parts) {
+        let named = ids.iter().filter_map(|id| parts.volumes.get(id));
+        let chosen = Vec::from_iter(named.flat_map(|own| parts.volumes.companions(own)).cloned());
+
+        // The masters' backup may lack later backups of a volume.
+        let restored_at = parts.cluster.last_restore.time();
+        for volume in chosen {
+            if let Some(backup) = &volume.history().last_backup
+                && restored_at < Some(backup.time)
+            {
+                let key = volume.key();
+                let owner = (volume.role(), &key.project);
+                self.storages.chains.pin(owner, &backup.id, &[key.to_string()], parts);
+            }
+        }
+    }
+
     /// Reacts to a change in the agents' conditions.
     pub fn note_agents(&mut self) {
         self.changed.extend(self.active.iter().cloned());
@@ -313,7 +346,9 @@ impl Operations {
     pub fn use_offers(&mut self, role: &str, offers: &mut [Offer], parts: &mut Parts) {
         for owner in &self.active {
             for operation in self.by_owner.get_mut(owner).into_iter().flatten() {
-                if operation.set().role == role && operation.use_offers(offers, parts) {
+                if operation.set().role == role
+                    && operation.use_offers(offers, &self.storages.chains, parts)
+                {
                     self.changed.insert(owner.clone());
                 }
             }
@@ -422,7 +457,7 @@ impl Operations {
             || data.silent_agent(&selector, view).is_some()
             || check_availability(&selector, view).is_err();
         if !must_wait {
-            let purpose = Purpose::Backup(settings_of(Some(&policy), Kind::Scheduled));
+            let purpose = Purpose::Backup(settings_of(Some(&policy), Kind::Scheduled, time));
             self.enqueue(
                 set,
                 Work::Set(SetWork::new(purpose, selector, storage)),

@@ -38,10 +38,11 @@ pub(crate) fn users(
     workloads: &Workloads,
     agents: &Agents,
 ) -> ViewUsers {
-    let foreign = workloads.foreign_beside(view, agents).into_iter().filter(|_| view.claims_name());
+    let foreign =
+        if view.claims_name() { workloads.foreign_beside(view, agents) } else { Vec::new() };
     ViewUsers {
         defined: sets.users(view),
-        adopted: foreign.map(|task| task.id.app.clone()).collect(),
+        adopted: foreign.iter().map(|task| task.id.app.clone()).collect(),
     }
 }
 

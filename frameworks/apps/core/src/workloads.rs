@@ -82,8 +82,8 @@ impl Workloads {
             .filter(|instance| instance.has_task_in_room() && instance.goal != Goal::Replaced)
     }
 
-    /// Returns the project's foreign tasks on the agent of a view. They may mount it: they are newer
-    /// than the masters' backup, so their mounts are unknown.
+    /// Returns the project's foreign tasks on the agent of a view. They may mount it: they are
+    /// newer than the masters' backup, so their mounts are unknown.
     pub fn foreign_beside(&self, view: &VolumeRecord, agents: &Agents) -> Vec<&Instance> {
         let neighbours = agents.instances(&view.agent().id);
         let mut tasks = Vec::from_iter(neighbours.iter().filter_map(|id| self.instance(id)));

@@ -35,6 +35,7 @@
 //! | `DELETE /backup-storage?role=ROLE` | 204; the snapshots stay |
 //! | `POST /backup-storage/inspect` with [`InspectBackups`](crate::backup::InspectBackups) | List with the operation whose task prints the answer |
 //! | `POST /backup-storage/forget` with [`ForgetBackups`](crate::backup::ForgetBackups) | List with the operation that deletes the snapshots |
+//! | `POST /backup-storage/choose` with [`ChooseBackup`](crate::backup::ChooseBackup) | [`ChosenBackup`](crate::backup::ChosenBackup), or 409 with the candidates |
 //! | `GET /backups/GROUP` | List of [`SetBackups`](crate::backup::SetBackups) in a group, or of one app |
 //! | `POST /backups/GROUP` with [`StartBackup`](crate::backup::StartBackup) | List of the started operations. With `?dryRun=true`, list of their [`DataSet`](crate::backup::DataSet)s |
 //! | `POST /restore/GROUP` with [`StartRestore`](crate::backup::StartRestore) | The same |

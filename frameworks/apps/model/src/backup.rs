@@ -6,7 +6,7 @@
 use std::fmt;
 
 pub use mezzo_backups::RoleStorage;
-use mezzo_backups::{Repository, Snapshot, SnapshotId};
+use mezzo_backups::{Contents, Listing, Loss, Repository, Snapshot, SnapshotId};
 use mezzo_format::Format;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -342,6 +342,53 @@ pub struct StartBackup {
     pub volume: Option<String>,
     /// The default is the mode of the set's schedule, or else `pause`.
     pub mode: Option<BackupMode>,
+    /// Continues the repository as it is, although another cluster has written it, or this
+    /// cluster's last backup is missing.
+    pub take_over: bool,
+}
+
+/// A question for the backup that a restore should take. It changes nothing.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+pub struct ChooseBackup {
+    /// The role whose storage has the backups.
+    pub role: String,
+    /// The project or app whose repository is listed.
+    pub owner: PathId,
+    pub listing: Listing,
+    /// The default is the backup that the scheduler has recorded, or else the end of the chain.
+    #[serde(default)]
+    pub number: Option<u64>,
+    /// Takes the only readable end of the chain in spite of doubts.
+    #[serde(default)]
+    pub force: bool,
+}
+
+/// The answer to [`ChooseBackup`].
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ChosenBackup {
+    /// The snapshot that has the definitions.
+    pub id: SnapshotId,
+    /// Null for a backup of Mezzo 0.3.
+    pub number: Option<u64>,
+    pub sets: Vec<ChosenSet>,
+    /// The volumes whose snapshots have expired, or were deleted.
+    pub missing: Contents,
+    /// True if this cluster must take the repository over before it can back up.
+    pub needs_take_over: bool,
+}
+
+/// One snapshot of a [`ChosenBackup`].
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ChosenSet {
+    /// Has only the volumes that the backup takes from this snapshot.
+    pub snapshot: Snapshot,
+    /// A sign that the snapshot was made after a loss.
+    pub loss: Option<Loss>,
+    /// True if the owner still has the data of all these volumes, on an agent that works.
+    pub is_intact: bool,
 }
 
 /// A request to give the volumes of snapshots to a project or app. Each snapshot gets an operation.
@@ -352,7 +399,7 @@ pub struct StartBackup {
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
 pub struct StartRestore {
     pub repository: Repository,
-    /// Entries of the repository's [`Listing`](mezzo_backups::Listing) that have no common volume.
+    /// Entries of the repository's [`Listing`] that have no common volume.
     pub snapshots: Vec<Snapshot>,
     /// The role of volumes that do not exist, and that no definition mounts.
     #[serde(default)]
@@ -378,7 +425,7 @@ pub struct StartMove {
     pub to: Option<String>,
 }
 
-/// A request for a task that prints a repository's [`Listing`](mezzo_backups::Listing), or the
+/// A request for a task that prints a repository's [`Listing`], or the
 /// definitions of a snapshot as a JSON list of apps.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]

@@ -15,8 +15,8 @@ use axum::response::IntoResponse;
 use http::StatusCode;
 use mezzo_apps_core::{Command, Error, OperationError, OperationRequest};
 use mezzo_apps_model::backup::{
-    BackupOverview, DataSet, ForgetBackups, InspectBackups, Operation, RoleStorage, SetBackups,
-    SetReport, StartBackup, StartMove, StartRestore, StartTransfer, StorageLocation,
+    BackupOverview, ChooseBackup, DataSet, ForgetBackups, InspectBackups, Operation, RoleStorage,
+    SetBackups, SetReport, StartBackup, StartMove, StartRestore, StartTransfer, StorageLocation,
 };
 use mezzo_apps_model::{Invalid, PathId};
 use mezzo_authorization::Action;
@@ -54,6 +54,14 @@ pub(super) fn inspect(state: &mut State, call: &mut Call) -> Reply {
     let request: InspectBackups = serde_json::from_value(call.take_body()?)?;
     changes::check_steps(state, call, &request.role)?;
     start(state, call, OperationRequest::Inspect(request))
+}
+
+/// The answer tells only about the volumes of the role, whose snapshots the caller can list.
+pub(super) fn choose(state: &mut State, call: &mut Call) -> Reply {
+    let agents = super::volumes::listing(call)?;
+    let request: ChooseBackup = serde_json::from_value(call.take_body()?)?;
+    changes::check_steps(state, call, &request.role)?;
+    Ok(response::json(&state.core.choose_backup(&request, &agents)?))
 }
 
 pub(super) fn forget(state: &mut State, call: &mut Call) -> Reply {

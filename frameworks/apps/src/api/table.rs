@@ -134,6 +134,7 @@ const ENDPOINTS: &[(&str, &str, Handler)] = &[
     ("DELETE", "/mezzo/v1/backup-storage", Write(backups::remove_storage)),
     ("POST", "/mezzo/v1/backup-storage/inspect", Write(backups::inspect)),
     ("POST", "/mezzo/v1/backup-storage/forget", Write(backups::forget)),
+    ("POST", "/mezzo/v1/backup-storage/choose", Write(backups::choose)),
     ("GET", "/mezzo/v1/backup-overview", Read(backups::overview)),
     ("GET", "/mezzo/v1/backups/GROUP", Read(backups::list)),
     ("POST", "/mezzo/v1/backups/GROUP", Write(backups::back_up)),

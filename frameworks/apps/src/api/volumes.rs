@@ -84,7 +84,7 @@ pub(super) fn keep_persistent(state: &mut State, call: &mut Call) -> Reply {
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 
-fn listing(call: &Call) -> Result<Arc<Listing>, ApiError> {
+pub(super) fn listing(call: &Call) -> Result<Arc<Listing>, ApiError> {
     match call.listing.as_ref().ok_or(ApiError::ListingNeeded)? {
         Ok(listing) => Ok(listing.clone()),
         Err(error) => Err(ApiError::NoListing(chain(error).to_string())),

@@ -104,7 +104,10 @@ impl DataAction {
         Some(match self {
             Self::BackUp => {
                 let mode = Some(rng.choose(&[BackupMode::Pause, BackupMode::Stop]));
-                operate(OperationRequest::BackUp(app, StartBackup { volume: None, mode }), api)
+                operate(
+                    OperationRequest::BackUp(app, StartBackup { mode, ..StartBackup::default() }),
+                    api,
+                )
             }
             Self::Restore => {
                 let mut snapshots = contents(api).snapshots();

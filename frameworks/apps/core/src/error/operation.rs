@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use mezzo_apps_model::backup::OperationKind;
 use mezzo_apps_model::{PathId, VolumeKey, role_flag};
-use mezzo_backups::{StepError, StorageError};
+use mezzo_backups::{Doubt, StepError, StorageError};
 use mezzo_toolkit::mark_gone_advice;
 use mezzo_types::RoleError;
 
@@ -87,6 +87,8 @@ pub enum OperationError {
         mark_gone_advice(.host)
     )]
     MayStillWrite { app: PathId, host: String },
+    #[error("{owner}: {doubt}")]
+    Doubt { owner: PathId, doubt: Box<Doubt> },
     #[error("the snapshot is invalid; choose an entry of `mezzo app backups`")]
     InvalidSnapshot,
     #[error("the request has {0} snapshots, but must have 1 to {SNAPSHOTS_MAX}")]

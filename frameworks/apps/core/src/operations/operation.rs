@@ -16,6 +16,7 @@ use mezzo_toolkit::Mismatch;
 use mezzo_types::{AgentId, Now, TaskId};
 use serde::{Deserialize, Serialize};
 
+use super::chains::Chains;
 use super::step_run::{StepResult, StepRun, StepVerdict};
 use super::storages::Storages;
 use super::wait::{AGENT_LIMIT, OperationWait};
@@ -394,7 +395,7 @@ impl RunningOperation {
     }
 
     /// Uses the offers to the operation's role. Returns false if it has no use for offers.
-    pub fn use_offers(&mut self, offers: &mut [Offer], parts: &mut Parts) -> bool {
+    pub fn use_offers(&mut self, offers: &mut [Offer], chains: &Chains, parts: &mut Parts) -> bool {
         if !self.awaits_offers || parts.round.config.no_launches {
             return false;
         }
@@ -402,15 +403,16 @@ impl RunningOperation {
 
         for site in 0..self.steps.len() {
             for offer in &mut *offers {
-                self.launch(site, offer, parts);
+                self.launch(site, offer, chains, parts);
             }
         }
         true
     }
 
-    fn launch(&mut self, site: usize, offer: &mut Offer, parts: &Parts) {
+    fn launch(&mut self, site: usize, offer: &mut Offer, chains: &Chains, parts: &Parts) {
         let Some(step) = self.steps.get_mut(site).filter(|step| step.wants(offer)) else { return };
-        let Some(spec) = self.work.task_spec(&self.id, &self.set, (self.phase, site), parts.view())
+        let Some(spec) =
+            self.work.task_spec(&self.id, &self.set, (self.phase, site), chains, parts.view())
         else {
             return;
         };

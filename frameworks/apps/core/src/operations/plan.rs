@@ -1,14 +1,16 @@
 //! The validation of the requests that start operations.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::iter;
+use std::time::Duration;
 
 use mezzo_apps_model::backup::{
     DataSet, ForgetBackups, InspectBackups, OperationKind, OperationPhase, RoleStorage,
     StartBackup, StartMove, StartRestore, StartTransfer,
 };
-use mezzo_apps_model::{BackupPolicy, PathId};
+use mezzo_apps_model::{BackupPolicy, PathId, Timestamp};
 use mezzo_apps_volumes::Selector;
-use mezzo_backups::{Action, Keep, Kind, Repository};
+use mezzo_backups::{Action, Keep, Kind, Repository, Sample};
 use mezzo_types::{top_level_role, validate_role};
 
 use super::data::Data;
@@ -25,6 +27,8 @@ use crate::{Error, OperationError, tenant};
 /// Maximum number of a team's running operations that have no volumes. The number of volumes limits
 /// the other operations.
 const ACCESSES_MAX: usize = 16;
+/// Number of days in which the scheduled backups read all stored data.
+const SAMPLE_DAYS: u32 = 28;
 
 /// A request that starts operations; see
 /// [`Scheduler::plan_operations`](crate::Scheduler::plan_operations).
@@ -153,8 +157,9 @@ impl Planner<'_> {
         let mut orders = Vec::new();
         for (selector, data) in self.select(id, request.volume.as_deref()) {
             let policy = self.operations.schedules.policy(&data);
-            let mut settings = settings_of(policy.as_ref(), Kind::Manual);
+            let mut settings = settings_of(policy.as_ref(), Kind::Manual, self.view.round.time());
             settings.mode = request.mode.unwrap_or(settings.mode);
+            settings.takes_over = request.take_over;
 
             orders.push(self.order_backup(selector, &data, settings)?);
         }
@@ -324,7 +329,7 @@ impl Planner<'_> {
                 (Some(Purpose::Backup(theirs)), Purpose::Backup(own))
                     if other.phase() == OperationPhase::Queued && theirs.kind == own.kind =>
                 {
-                    theirs.mode == own.mode
+                    theirs.mode == own.mode && (theirs.takes_over || !own.takes_over)
                 }
                 (Some(Purpose::Move(theirs)), Purpose::Move(own))
                     if other.phase() != OperationPhase::Starting =>
@@ -361,8 +366,28 @@ impl Planner<'_> {
 }
 
 /// A backup of a set without a policy lets no earlier snapshot expire.
-pub(super) fn settings_of(policy: Option<&BackupPolicy>, kind: Kind) -> BackupSettings {
+pub(super) fn settings_of(
+    policy: Option<&BackupPolicy>,
+    kind: Kind,
+    time: Timestamp,
+) -> BackupSettings {
     let fallback = BackupPolicy { keep: Keep::MAX, ..BackupPolicy::default() };
     let BackupPolicy { mode, max_pause, keep, .. } = *policy.unwrap_or(&fallback);
-    BackupSettings { kind, mode, max_pause, keep }
+    let sample_count = policy.map_or(SAMPLE_DAYS, |policy| backups_per_cycle(policy, time));
+    BackupSettings {
+        kind,
+        mode,
+        max_pause,
+        keep,
+        requested_at: time,
+        takes_over: false,
+        sample_count,
+    }
+}
+
+fn backups_per_cycle(policy: &BackupPolicy, time: Timestamp) -> u32 {
+    let end = time.plus(Duration::from_hours(24) * SAMPLE_DAYS);
+    let times = iter::successors(policy.next_after(time), |time| policy.next_after(*time));
+    let counts = (1..=Sample::COUNT_MAX).zip(times.take_while(|time| *time <= end));
+    counts.last().map_or(1, |(count, _)| count)
 }

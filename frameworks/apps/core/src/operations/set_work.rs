@@ -28,6 +28,7 @@ use mezzo_toolkit::AgentProfile;
 use mezzo_types::AgentId;
 use serde::{Deserialize, Serialize};
 
+use super::chains::Chains;
 use super::data::Data;
 use super::destination::{Choice, Destination, NewVolume, check_count};
 use super::restoration::Restoration;
@@ -62,6 +63,14 @@ pub(super) struct BackupSettings {
     pub mode: BackupMode,
     pub max_pause: Seconds,
     pub keep: Keep,
+    /// The sets of one request, or of one scheduled time, share the number of their backup.
+    #[serde(default)]
+    pub requested_at: Timestamp,
+    #[serde(default)]
+    pub takes_over: bool,
+    /// Number of backups that together read all stored data.
+    #[serde(default)]
+    pub sample_count: u32,
 }
 
 /// The volumes that a backup or a move reads.
@@ -146,7 +155,14 @@ impl SetWork {
     }
 
     pub fn is_scheduled(&self) -> bool {
-        matches!(&self.purpose, Purpose::Backup(settings) if settings.kind == Kind::Scheduled)
+        self.settings().is_some_and(|settings| settings.kind == Kind::Scheduled)
+    }
+
+    fn settings(&self) -> Option<&BackupSettings> {
+        match &self.purpose {
+            Purpose::Backup(settings) => Some(settings),
+            Purpose::Restore(_) | Purpose::Move(_) => None,
+        }
     }
 
     /// Returns the phases that follow [`begin`](Self::begin).
@@ -298,6 +314,7 @@ impl SetWork {
         id: &SnapshotId,
         set: &DataSet,
         (phase, site): (OperationPhase, usize),
+        chains: &Chains,
         view: View,
     ) -> Option<TaskSpec> {
         let grant = view.cluster.grants(view.volumes).for_copy(&self.selector).ok()?;
@@ -318,7 +335,8 @@ impl SetWork {
         };
         let action = self.action(id, set, phase, &view.cluster.last_restore)?;
         let idle = TaskSpec::idle(&grant, action.mounts(), ids, action.writes_volumes());
-        let mut spec = idle.with_step(storage, repository, action);
+        let writer = || chains.writer(set, self.settings(), view);
+        let mut spec = idle.with_step(storage, repository, action, writer);
         spec.stops_tasks = self.task_stop.is_in_effect();
 
         if let (OperationPhase::Snapshotting, Purpose::Backup(settings)) = (phase, &self.purpose)
@@ -556,7 +574,7 @@ impl SetWork {
         set: &DataSet,
         phase: OperationPhase,
         result: StepResult,
-        storages: &Storages,
+        storages: &mut Storages,
         parts: &mut Parts,
     ) -> Result<(), Error> {
         let StepResult { report, pause } = result;
@@ -576,6 +594,9 @@ impl SetWork {
                 }
             }
             OperationPhase::Committing => {
+                if self.has_current_storage(storages) {
+                    storages.chains.note_commit(set, (id, report.number), self.settings(), parts);
+                }
                 let backup = Backup {
                     id: id.clone(),
                     time: self.snapshot_time.unwrap_or_default(),
@@ -590,7 +611,7 @@ impl SetWork {
         }
 
         if self.phases().ends_with(&[phase, OperationPhase::Starting]) {
-            self.switch(storages, parts)?;
+            self.switch(set, storages, parts)?;
         }
         Ok(())
     }
@@ -634,7 +655,12 @@ impl SetWork {
     }
 
     /// Gives the apps the new volumes, if there are any. No way leads back from here.
-    fn switch(&mut self, storages: &Storages, parts: &mut Parts) -> Result<(), Error> {
+    fn switch(
+        &mut self,
+        set: &DataSet,
+        storages: &mut Storages,
+        parts: &mut Parts,
+    ) -> Result<(), Error> {
         let Some(destination) = &self.destination else { return Ok(()) };
         destination.check_switch(&self.selector, parts.view())?;
         let ids = destination.ids(parts.volumes).ok_or(OperationError::Changed)?;
@@ -642,12 +668,17 @@ impl SetWork {
         let grant = parts.cluster.grants(parts.volumes).for_switch(&self.selector)?;
         let old = selection::holder(&self.selector, parts.view()).map(|old| old.id.clone());
 
-        let Parts { cluster, volumes, .. } = parts;
         if let Purpose::Restore(restoration) = &self.purpose {
             self.backup = Some(restoration.backup());
             // The snapshots of another project are no backups of this project.
             let is_own = restoration.repository == Repository::of(self.selector.owner.as_str())
                 && self.has_current_storage(storages);
+            if is_own {
+                let id = &restoration.snapshot.id;
+                storages.chains.pin((&set.role, &set.owner), id, &set.volumes, parts);
+            }
+
+            let Parts { cluster, volumes, .. } = parts;
             for id in &ids {
                 volumes
                     .edit_history(id, |new| new.last_backup = is_own.then(|| restoration.backup()));
@@ -655,7 +686,7 @@ impl SetWork {
             volumes.finish_filling(grant, &ids, true, cluster.last_restore.open_since());
         } else {
             let sources = self.source.as_ref().map_or(&[][..], |source| &source.ids[..]);
-            volumes.finish_move(grant, sources, &ids);
+            parts.volumes.finish_move(grant, sources, &ids);
         }
 
         if let Some(destination) = self.destination.take() {

@@ -1,22 +1,26 @@
-//! The backup storage of each role.
+//! The backup storage of each role, and the scheduler's memory of its content.
 
 use std::collections::BTreeMap;
 
 use mezzo_apps_model::backup::RoleStorage;
+use mezzo_apps_volumes::Volumes;
 use percent_encoding::{NON_ALPHANUMERIC, PercentEncode, utf8_percent_encode};
 
+use super::chains::Chains;
 use crate::OperationError;
 use crate::store::{Snapshot, Store, Table};
 
 #[derive(Default)]
 pub(crate) struct Storages {
     by_role: BTreeMap<String, RoleStorage>,
+    pub(super) chains: Chains,
 }
 
 impl Storages {
-    pub fn restore(snapshot: &mut Snapshot) -> Storages {
+    pub fn restore(snapshot: &mut Snapshot, volumes: &Volumes, store: &mut Store) -> Storages {
         let stored = snapshot.read::<RoleStorage>(Table::BackupStorages).into_iter();
-        Storages { by_role: stored.map(|storage| (storage.role.clone(), storage)).collect() }
+        let by_role = stored.map(|storage| (storage.role.clone(), storage)).collect();
+        Storages { by_role, chains: Chains::restore(snapshot, volumes, store) }
     }
 
     pub fn get(&self, role: &str) -> Option<&RoleStorage> {
@@ -47,6 +51,6 @@ impl Storages {
 }
 
 /// A role may contain '#', which the store reserves.
-fn record_name(role: &str) -> PercentEncode<'_> {
+pub(super) fn record_name(role: &str) -> PercentEncode<'_> {
     utf8_percent_encode(role, NON_ALPHANUMERIC)
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use mezzo_apps_model::backup::RoleStorage;
 use mezzo_apps_volumes::{Copying, Grant};
-use mezzo_backups::{Action, Repository, Step, Volume};
+use mezzo_backups::{Action, Repository, Step, Volume, Writer};
 use mezzo_proto::v1;
 use mezzo_toolkit::{Allocation, Demand};
 use mezzo_types::{AgentId, Scalar, TaskId};
@@ -72,8 +72,10 @@ impl TaskSpec {
         storage: &RoleStorage,
         repository: Repository,
         action: Action,
+        writer: impl FnOnce() -> Writer,
     ) -> TaskSpec {
-        let step = Step { storage: storage.storage.clone(), repository, action };
+        let writer = action.writes_repository().then(writer);
+        let step = Step { storage: storage.storage.clone(), repository, action, writer };
         TaskSpec { step: Some((step, storage.clone())), ..self }
     }
 

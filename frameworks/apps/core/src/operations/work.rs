@@ -11,6 +11,7 @@ use mezzo_toolkit::AgentProfile;
 use mezzo_types::AgentId;
 use serde::{Deserialize, Serialize};
 
+use super::chains::Chains;
 use super::destination::Destination;
 use super::set_work::{Purpose, SetWork};
 use super::step_run::StepResult;
@@ -42,16 +43,21 @@ impl Access {
     /// than that of the existing backups, so no password is ever replaced.
     ///
     /// A snapshot that was removed, or that lies in a former storage, no longer counts as a backup.
-    pub fn complete(&self, owner: &PathId, storages: &mut Storages, parts: &mut Parts) {
+    pub fn complete(&self, set: &DataSet, storages: &mut Storages, parts: &mut Parts) {
+        let owner = &set.owner;
         match &self.action {
             Action::Check => {
                 let former = storages.get(&self.storage.role);
                 if former.is_none_or(|former| !former.has_place_of(&self.storage)) {
                     self.forget_backups(owner, |_| true, parts);
+                    storages.chains.forget(&set.role, &mut parts.round.store);
                 }
                 storages.set(self.storage.clone(), &mut parts.round.store);
             }
-            Action::Forget { ids } => self.forget_backups(owner, |id| ids.contains(id), parts),
+            Action::Forget { ids } => {
+                storages.chains.note_removal(set, ids, parts);
+                self.forget_backups(owner, |id| ids.contains(id), parts);
+            }
             _ => {}
         }
     }
@@ -173,13 +179,20 @@ impl Work {
         id: &SnapshotId,
         set: &DataSet,
         step: (OperationPhase, usize),
+        chains: &Chains,
         view: View,
     ) -> Option<TaskSpec> {
         match self {
             Work::Access(Access { storage, repository, action }) => {
-                Some(TaskSpec::empty().with_step(storage, repository.clone(), action.clone()))
+                let writer = || chains.writer(set, None, view);
+                Some(TaskSpec::empty().with_step(
+                    storage,
+                    repository.clone(),
+                    action.clone(),
+                    writer,
+                ))
             }
-            Work::Set(work) => work.task_spec(id, set, step, view),
+            Work::Set(work) => work.task_spec(id, set, step, chains, view),
             Work::Transfer(work) => work.task_spec(view.cluster, view.volumes),
         }
     }
@@ -250,7 +263,7 @@ impl Work {
         parts: &mut Parts,
     ) -> Result<(), Error> {
         match self {
-            Work::Access(access) => access.complete(&set.owner, storages, parts),
+            Work::Access(access) => access.complete(set, storages, parts),
             Work::Set(work) => work.complete(id, set, phase, result, storages, parts)?,
             Work::Transfer(work) => work.complete(phase, parts)?,
         }

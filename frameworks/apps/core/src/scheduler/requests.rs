@@ -387,6 +387,8 @@ impl Scheduler {
             Command::KeepVolumes(ids, listing) => {
                 let Scheduler { sets, workloads, round, cluster, volumes, .. } = self;
                 volume_requests::choose(&ids, &listing, sets, workloads, round, cluster, volumes)?;
+                let (operations, mut parts) = self.operations_mut();
+                operations.note_choice(&ids, &mut parts);
             }
             Command::Replace { app, index } => {
                 let replacement = self.plan_replacement(&app, index)?;

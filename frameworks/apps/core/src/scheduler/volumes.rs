@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 
 use mezzo_apps_model::api::Volume;
-use mezzo_apps_model::backup::{Operation, RoleStorage, SetBackups};
+use mezzo_apps_model::backup::{ChooseBackup, ChosenBackup, Operation, RoleStorage, SetBackups};
 use mezzo_apps_model::{App, Invalid, PathId, Timestamp};
 use mezzo_toolkit::{Operator, Placement};
 use mezzo_types::{AgentId, Now};
 
 use super::Scheduler;
 use crate::volume_requests::Replacement;
-use crate::{Error, Goal, Instance, VolumeId, VolumeRecord, volume_list};
+use crate::{Error, Goal, Instance, Listing, VolumeId, VolumeRecord, volume_list};
 
 impl Scheduler {
     /// Returns whether a project has a volume, or waits to create a volume.
@@ -58,6 +58,18 @@ impl Scheduler {
     /// group `id`. A volume that no app mounts is a set of its own.
     pub fn set_backups(&self, now: Now, id: &PathId) -> Vec<SetBackups> {
         self.operations.set_backups(id, now.into(), self.view())
+    }
+
+    /// Returns the backup that a restore should take.
+    ///
+    /// # Errors
+    /// A user must choose, or has named an unknown backup.
+    pub fn choose_backup(
+        &self,
+        request: &ChooseBackup,
+        agents: &Listing,
+    ) -> Result<ChosenBackup, Error> {
+        self.operations.choose_backup(request, agents, self.view())
     }
 
     /// Returns an operation that waits, runs, or has ended within the last hour.

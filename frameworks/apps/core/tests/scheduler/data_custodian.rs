@@ -11,7 +11,6 @@ use mezzo_apps_model::{BackupMode, BackupPolicy, PathId};
 use mezzo_backups::ErrorKind;
 use serde_json::json;
 
-use crate::bystanders;
 use crate::cluster::ROLE;
 use crate::data_ledger::{PROJECT, key};
 use crate::images::with_image;
@@ -22,6 +21,7 @@ use crate::resident_data::choose;
 use crate::simulation::{AGENTS, end_faults, pick};
 use crate::steps::{Fault, Work};
 use crate::world::{World, id, resident};
+use crate::{backup_chains, bystanders};
 
 /// An app with a persistent volume of Marathon.
 const RESIDENT: &str = "/resident";
@@ -97,6 +97,7 @@ impl Custodian {
             bystanders::dismiss(world);
         }
 
+        check_choice(world);
         report_clients(world);
         for operation in world.scheduler.operations(&PathId::root()) {
             if operation.kind.is_transfer() {
@@ -130,6 +131,29 @@ impl Custodian {
         if has_resident(world) {
             remove_resident(world);
         }
+    }
+}
+
+/// Checks `restore-takes-record`: while the masters have never been restored, the scheduler chooses
+/// the last backup of each set, and no backup fails for its predecessor.
+fn check_choice(world: &World) {
+    for operation in world.scheduler.operations(&PathId::root()) {
+        let error = operation.error.unwrap_or_default();
+        assert!(!error.contains("--take-over"), "restore-takes-record: {error}");
+    }
+    if world.records.contains_key("recovery:last") {
+        return;
+    }
+
+    for backups in world.scheduler.set_backups(world.now(), &PathId::root()) {
+        let ([volume], Some(last)) = (&backups.set.volumes[..], backups.last_backup) else {
+            continue;
+        };
+        let chosen =
+            backup_chains::choose(world, &backups.set.owner).expect("restore-takes-record");
+        let mut snapshots = chosen.sets.iter().map(|set| &set.snapshot);
+        let found = snapshots.find(|own| own.volumes.iter().any(|it| it.volume.label() == *volume));
+        assert_eq!(found.map(|own| &own.id), Some(&last.id), "restore-takes-record: {volume}");
     }
 }
 

@@ -2,6 +2,7 @@
 
 mod admission;
 mod autoscaling;
+mod backup_chains;
 mod backups;
 mod build_simulation;
 mod built_images;

@@ -23,7 +23,7 @@ use crate::projects;
 use crate::steps::{Fault, Work};
 use crate::world::{Records, World, app, id, job, resident};
 
-const SAMPLES: [&str; 22] = [
+const SAMPLES: [&str; 23] = [
     include_str!("records/1.tsv"),
     include_str!("records/2.tsv"),
     include_str!("records/3.tsv"),
@@ -46,6 +46,7 @@ const SAMPLES: [&str; 22] = [
     include_str!("records/20.tsv"),
     include_str!("records/21.tsv"),
     include_str!("records/22.tsv"),
+    include_str!("records/23.tsv"),
 ];
 /// The fields that only migrations read, without their parts.
 const FORMER_FIELDS: [&str; 10] = [
@@ -312,6 +313,8 @@ fn records_of_operations() -> Records {
     storage.storage.ca_certificate = Some("-----BEGIN CERTIFICATE-----".to_owned());
     succeed(&mut world, OperationRequest::SetStorage(storage));
     succeed(&mut world, move_app(DB, None));
+    let moved = world.steps.snapshots().remove(0);
+    succeed(&mut world, restore(DB, moved));
 
     // The old reservation keeps its CPUs while its agent makes no offers.
     let moved = start(&mut world, move_app("/old", None));
@@ -348,7 +351,7 @@ fn records_of_operations() -> Records {
     }
     world.run(30.0);
 
-    let tables = ["storage:", "operation:", "volume:/blog", "volume:old"];
+    let tables = ["storage:", "chain:", "operation:", "volume:/blog", "volume:old"];
     world.records.retain(|key, _| {
         tables.iter().any(|table| key.starts_with(table)) || key.ends_with("@fixed")
     });

@@ -6,8 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use mezzo_backups::{
-    Action, ErrorKind, Outcome, Pass, Report, Repository, SavedVolume, Snapshot, SnapshotId, Step,
-    Volume,
+    Action, Chain, ErrorKind, Listing, Manifest, Outcome, Pass, Report, Repository, SavedVolume,
+    Snapshot, SnapshotId, Step, Volume,
 };
 use mezzo_proto::v1::DurationInfo;
 use mezzo_proto::v1::TaskState::{self, TaskFailed, TaskFinished, TaskRunning};
@@ -81,6 +81,7 @@ struct Running {
 struct Committed {
     repository: Repository,
     snapshot: Snapshot,
+    manifest: Manifest,
     readings: Readings,
 }
 
@@ -102,6 +103,25 @@ impl Steps {
     pub fn snapshots(&self) -> Vec<(Repository, Snapshot)> {
         let all = self.committed.iter();
         all.map(|saved| (saved.repository.clone(), saved.snapshot.clone())).collect()
+    }
+
+    pub fn listing(&self, repository: &Repository) -> Listing {
+        let saved = self.committed.iter().filter(|saved| saved.repository == *repository);
+        let pairs = saved.map(|saved| (saved.snapshot.clone(), saved.manifest.clone()));
+        let (snapshots, manifests) = pairs.unzip();
+        Listing { snapshots, manifests, ..Listing::default() }
+    }
+
+    /// Deletes snapshots, as a lifecycle rule of the bucket would.
+    pub fn delete(&mut self, ids: &[SnapshotId]) {
+        self.committed.retain(|saved| !ids.contains(&saved.snapshot.id));
+    }
+
+    /// Gives all manifests to another cluster.
+    pub fn disown(&mut self) {
+        for saved in &mut self.committed {
+            saved.manifest.cluster = "other".to_owned();
+        }
     }
 
     /// Returns the content of each volume of a snapshot, in the order of their names.
@@ -236,6 +256,15 @@ impl Steps {
         };
         let mut report = Report::default();
 
+        let listing = self.listing(&repository);
+        let chain = Chain::new(&listing);
+        assert_eq!(step.writer.is_some(), step.action.writes_repository(), "{step:?}");
+        if let (Some(writer), Action::Upload { .. } | Action::Commit { .. }) =
+            (&step.writer, &step.action)
+        {
+            chain.check_successor(writer).map_err(|error| error.kind)?;
+        }
+
         match &step.action {
             Action::Upload { volumes, .. } | Action::Snapshot { volumes, .. } => {
                 let mut readings = read(task, volumes, disks);
@@ -264,8 +293,11 @@ impl Steps {
                 };
                 report.bytes = snapshot.bytes();
                 report.added_bytes = snapshot.added_bytes;
+
+                let manifest = chain.next(step.writer.as_ref().unwrap(), &snapshot);
+                report.number = Some(manifest.number);
                 self.committed.retain(|earlier| earlier.snapshot.id != *id);
-                self.committed.push(Committed { repository, snapshot, readings });
+                self.committed.push(Committed { repository, snapshot, manifest, readings });
             }
             Action::Prefill { upload, .. } => drop(find(upload)?),
             Action::Restore { id, volumes, .. } => {
@@ -282,7 +314,8 @@ impl Steps {
                 }
                 report.bytes = saved.snapshot.bytes();
             }
-            Action::Check | Action::List | Action::Definitions { .. } | Action::Forget { .. } => {}
+            Action::Forget { ids } => self.committed.retain(|own| !ids.contains(&own.snapshot.id)),
+            Action::Check | Action::List | Action::Definitions { .. } => {}
         }
         Ok(report)
     }
