@@ -59,11 +59,6 @@ pub struct Record {
 }
 
 impl Record {
-    /// Returns the record that follows from the last backup of each volume. `head` is the latest.
-    pub fn of_volumes(head: Option<SnapshotId>, pins: Contents) -> Record {
-        Record { is_exact: head.is_some(), head, pins }
-    }
-
     /// Notes that the snapshot `id` of these volumes was committed with a manifest.
     pub fn note_manifest(&mut self, id: &SnapshotId, volumes: &[String]) {
         self.head = Some(id.clone());
@@ -71,7 +66,8 @@ impl Record {
         self.pins.retain(|volume, _| !volumes.contains(volume));
     }
 
-    /// Notes a snapshot that an agent of Mezzo 0.3 has committed, without a manifest.
+    /// Notes a snapshot that Mezzo 0.3 has committed, without a manifest. A restore then takes the
+    /// end of the chain, and asks if that end lacks the snapshot.
     pub fn note_bare_snapshot(&mut self, id: &SnapshotId, volumes: &[String]) {
         self.head = Some(id.clone());
         self.is_exact = false;

@@ -18,7 +18,8 @@ fn apply(fixture: &Fixture, services: &[(&str, &str)]) -> Result<()> {
     let volumes = Vec::from_iter(services.iter().map(|(_, volume)| format!("{volume}: {{}}")));
     file += &format!("volumes: {{{}}}\n", volumes.join(", "));
 
-    let script = format!("echo '{file}' >notes.yaml; mezzo app apply -f notes.yaml --force --wait");
+    let script =
+        format!("echo '{file}' >notes.yaml; mezzo app apply -f notes.yaml --delete-data --wait");
     fixture.laptop.script(&script).map(drop)
 }
 
@@ -41,10 +42,10 @@ fn removed_project_returns_with_its_last_volume_and_its_last_write() -> Result<(
         fixture.complete("app backup notes")?;
 
         apply(fixture, &[("db", "new")])?;
-        fixture.run("app volumes rm notes old --force")?;
+        fixture.run("app volumes rm notes old --delete-data")?;
         write(fixture, "db", "february")?;
         fixture.complete("app backup notes")?;
-        fixture.run("app rm notes --force --wait")?;
+        fixture.run("app rm notes --delete-data --wait")?;
         fixture.run("app restore notes --wait")?;
         check_words(fixture, "db", "february")?;
 
@@ -52,7 +53,7 @@ fn removed_project_returns_with_its_last_volume_and_its_last_write() -> Result<(
         write(fixture, "db", "late")?;
         fixture.run("app rm notes --wait")?;
         fixture.complete("app backup notes")?;
-        fixture.run("app rm notes --force --wait")?;
+        fixture.run("app rm notes --delete-data --wait")?;
         fixture.run("app restore notes --wait")?;
         apply(fixture, &[("db", "new")])?;
         check_words(fixture, "db", "february late")

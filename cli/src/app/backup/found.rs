@@ -4,7 +4,6 @@
 
 use std::collections::BTreeSet;
 
-use mezzo_apps_model::PathId;
 use mezzo_apps_model::backup::{ChosenBackup, ChosenSet};
 use mezzo_backups::{Loss, Snapshot, SnapshotId};
 
@@ -69,6 +68,9 @@ pub(super) async fn of_backup<'a>(
     for history in histories {
         let backup = archive.choose(history, number, force).await?;
         overrule(check_complete(&backup, history, source), force)?;
+        if number.is_none() {
+            overrule(check_apps(&backup, history, source), force)?;
+        }
 
         let ChosenBackup { id, sets, needs_take_over, .. } = backup;
         for ChosenSet { snapshot, loss, is_intact } in sets {
@@ -112,7 +114,9 @@ pub(super) fn check_for_loss(found: &[Found<'_>], source: &Scope) -> Result<(), 
 /// Refuses to guess that a user wants volumes back that no app mounts.
 pub(super) fn check_for_users(lost: &[Found<'_>], source: &Scope) -> Result<(), Failure> {
     let has_user = |Found { history, snapshot, .. }: &Found<'_>| {
-        source.apps.iter().any(|app| app.id == history.owner || mounts_any(app, snapshot))
+        let index = snapshot.volumes.first().and_then(|saved| saved.volume.index).unwrap_or(0);
+        let mut apps = source.apps.iter().filter(|app| app.instances == 0 || index < app.instances);
+        apps.any(|app| app.id == history.owner || mounts_any(app, snapshot))
     };
     if lost.iter().any(has_user) {
         return Ok(());
@@ -171,32 +175,32 @@ fn check_complete(backup: &ChosenBackup, history: &History, source: &Scope) -> R
         Some((label, id)) => {
             format!("{name} of {owner} has {label} in the snapshot {id}, which no longer exists")
         }
-        None if let Some(app) = app_without_data(backup, history, source) => {
-            format!("{name} of {owner} has no volume of {app}")
-        }
-        None => return Ok(()),
+        None if backup.sets.iter().any(|set| source.covers(owner, &set.snapshot)) => return Ok(()),
+        None => format!("{name} of {owner} has no volume of {}", source.id),
     };
     Err(Failure::new(problem)
         .hint(format!("choose from `mezzo app backups {}` with --snapshot", source.id)))
 }
 
-/// Returns an app, or the name itself, whose volumes only other backups have.
-fn app_without_data<'a>(
-    backup: &ChosenBackup,
-    history: &History,
-    source: &'a Scope,
-) -> Option<&'a PathId> {
-    let snapshots = || backup.sets.iter().map(|set| &set.snapshot);
-    if !snapshots().any(|snapshot| source.covers(&history.owner, snapshot)) {
-        return Some(&source.id);
-    }
-
-    let mut members = source.apps.iter().filter(|app| app.volume_project() == history.owner);
-    let app = members.find(|app| {
+/// Fails if only earlier backups have the volumes of an app.
+fn check_apps(latest: &ChosenBackup, history: &History, source: &Scope) -> Result<(), Failure> {
+    let History { owner, listing } = history;
+    for app in source.apps.iter().filter(|app| app.volume_project() == *owner) {
         let has_data = |snapshot: &Snapshot| mounts_any(app, snapshot);
-        !snapshots().any(has_data) && history.listing.snapshots.iter().any(has_data)
-    });
-    app.map(|app| &app.id)
+        let mut chosen = latest.sets.iter().map(|set| &set.snapshot);
+
+        if !chosen.any(has_data) && listing.snapshots.iter().any(has_data) {
+            let id = &app.id;
+            return Err(Failure::new(format!(
+                "the latest backup of {owner} has no volume of {id}"
+            ))
+            .hint(format!(
+                "choose from `mezzo app backups {id}` with --snapshot, or restore only the other \
+                     apps with --force"
+            )));
+        }
+    }
+    Ok(())
 }
 
 #[cfg(test)]
@@ -246,7 +250,7 @@ mod tests {
         let history = history("/shop", vec![snapshot("a1", "/shop/db", "data"), uploads.clone()]);
         let backup = backup_of(uploads);
         let web = mounting("/shop/web", "uploads");
-        let is_complete = |apps| check_complete(&backup, &history, &scope("/shop", apps)).is_ok();
+        let is_complete = |apps| check_apps(&backup, &history, &scope("/shop", apps)).is_ok();
 
         assert!(is_complete(json!([web, mounting("/shop/cache", "new")])));
         assert!(!is_complete(json!([web, mounting("/shop/db", "data")])));

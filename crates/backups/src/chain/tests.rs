@@ -270,7 +270,7 @@ fn snapshots_of_0_3_are_restored_and_continued_only_by_their_cluster() {
     assert_eq!(ids(&choice), ["db-2", "files-1"]);
     assert_eq!(successor("drill", &bucket).back_up(&mut bucket, "3"), Err(ErrorKind::OtherWriter));
 
-    cluster.writer.record = Record::of_volumes(Some(choice.id), Contents::new());
+    cluster.writer.record.note_bare_snapshot(&choice.id, &["db".to_owned()]);
     cluster.commit(&mut bucket, "db-3", "db").unwrap();
     assert_eq!(ids(&Cluster::new("new").choose(&bucket).unwrap()), ["db-3", "files-1"]);
 }

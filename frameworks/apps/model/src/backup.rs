@@ -387,7 +387,7 @@ pub struct ChosenSet {
     pub snapshot: Snapshot,
     /// A sign that the snapshot was made after a loss.
     pub loss: Option<Loss>,
-    /// True if the owner still has the data of all these volumes, on an agent that works.
+    /// True if the owner still has the data of all these volumes, on an agent that answers.
     pub is_intact: bool,
 }
 

@@ -29,7 +29,7 @@ pub(super) fn choose(
 
     let mut usable = BTreeMap::new();
     for volume in volumes_of(role, owner, view.volumes) {
-        if volume.is_current() && is_usable(volume, agents, view) {
+        if volume.is_current() && is_reachable(volume, agents, view) {
             usable.insert(volume.key().to_string(), volume);
         }
     }
@@ -46,11 +46,10 @@ pub(super) fn choose(
     Ok(ChosenBackup { id, number, sets: sets.collect(), missing, needs_take_over })
 }
 
-fn is_usable(volume: &VolumeRecord, agents: &Listing, view: View) -> bool {
+fn is_reachable(volume: &VolumeRecord, agents: &Listing, view: View) -> bool {
     let agent = &volume.agent().id;
     let condition = view.cluster.engine.conditions().get(agent);
-    let is_working = condition.suspicion.is_none() && condition.refusal(true).is_none();
-    is_working && agents.has_volume(agent, volume.id())
+    condition.suspicion.is_none() && agents.has_volume(agent, volume.id())
 }
 
 /// Returns false for a volume that has taken the name of the saved volume, and has begun empty.

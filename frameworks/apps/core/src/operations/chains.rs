@@ -32,7 +32,8 @@ struct StoredChain {
 }
 
 impl StoredChain {
-    fn new(role: &str, owner: &PathId, record: Record) -> StoredChain {
+    fn new(role: &str, owner: &PathId) -> StoredChain {
+        let record = Record::default();
         StoredChain {
             owner: owner.clone(),
             role: role.to_owned(),
@@ -74,34 +75,31 @@ impl Chains {
     pub fn restore(snapshot: &mut Snapshot, volumes: &Volumes, store: &mut Store) -> Chains {
         let mut chains = Chains::default();
         for chain in snapshot.read::<StoredChain>(Table::BackupChains) {
-            chains.insert(chain);
+            let of_role = chains.by_role.entry(chain.role.clone()).or_default();
+            of_role.insert(chain.owner.clone(), chain);
         }
 
         // Mezzo 0.3 has recorded only the last backup of each volume.
-        let mut unrecorded: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        let mut unrecorded = Vec::new();
         for volume in volumes.within(&PathId::root()).filter(|volume| volume.is_current()) {
-            let key = volume.key();
             if let Some(backup) = &volume.history().last_backup
-                && chains.get(volume.role(), &key.project).is_none()
+                && chains.get(volume.role(), &volume.key().project).is_none()
             {
-                unrecorded.entry((volume.role(), &key.project)).or_default().push((key, backup));
+                unrecorded.push((volume, &backup.id));
             }
         }
 
-        for ((role, owner), backups) in unrecorded {
-            let latest = backups.iter().map(|(_, backup)| backup).max_by_key(|backup| backup.time);
-            let pins = backups.iter().map(|(key, backup)| (key.to_string(), backup.id.clone()));
-            let record = Record::of_volumes(latest.map(|backup| backup.id.clone()), pins.collect());
-
-            let chain = StoredChain::new(role, owner, record);
+        for (volume, id) in unrecorded {
+            let chain = chains.entry(volume.role(), &volume.key().project);
+            chain.record.note_bare_snapshot(id, &[volume.key().to_string()]);
             chain.save(store);
-            chains.insert(chain);
         }
         chains
     }
 
-    fn insert(&mut self, chain: StoredChain) {
-        self.by_role.entry(chain.role.clone()).or_default().insert(chain.owner.clone(), chain);
+    fn entry(&mut self, role: &str, owner: &PathId) -> &mut StoredChain {
+        let of_role = self.by_role.entry(role.to_owned()).or_default();
+        of_role.entry(owner.clone()).or_insert_with(|| StoredChain::new(role, owner))
     }
 
     fn get(&self, role: &str, owner: &PathId) -> Option<&StoredChain> {
@@ -116,7 +114,7 @@ impl Chains {
     /// a move or a removal.
     pub fn writer(&self, set: &DataSet, backup: Option<&BackupSettings>, view: View) -> Writer {
         let DataSet { role, owner, .. } = set;
-        let first = StoredChain::new(role, owner, Record::default());
+        let first = StoredChain::new(role, owner);
         let chain = self.get(role, owner).unwrap_or(&first);
 
         Writer {
@@ -196,8 +194,7 @@ impl Chains {
             }
         }
 
-        let entry = of_role.entry(owner.clone());
-        let chain = entry.or_insert_with(|| StoredChain::new(role, owner, Record::default()));
+        let chain = self.entry(role, owner);
         edit(chain);
         chain.save(&mut parts.round.store);
     }

@@ -3,6 +3,8 @@
 //! Replacing an instance with views gives its whole set empty volumes, and ends the active runs of
 //! the set's jobs.
 
+use std::collections::BTreeSet;
+
 use mezzo_apps_model::{App, PathId};
 use mezzo_apps_volumes::{Grant, Replacing, Selector, Volumes};
 
@@ -56,7 +58,13 @@ impl Replacement {
             return Err(refusal(Irreplaceable::InProgress));
         }
 
+        let eviction = Eviction::of(&grant, workloads, &cluster.agents, volumes);
         let mut replacement = Replacement::of_set(grant, set, volumes);
+        for app in BTreeSet::from_iter(eviction.foreign.iter().map(|task| &task.app)) {
+            let effect = format!("{app} stops its adopted tasks, which may mount the old volumes");
+            replacement.effects.push(effect);
+        }
+
         let neighbours = catalog.apps(&selector.owner).filter(|own| own.id.parent() == id.parent());
         replacement.effects.extend(neighbours.filter_map(|job| migration_warning(job, set)));
         Ok(replacement)

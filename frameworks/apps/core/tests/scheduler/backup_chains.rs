@@ -145,7 +145,7 @@ fn restored_masters_take_the_end_of_the_chain() {
 }
 
 #[test]
-fn records_of_0_3_name_the_last_backups_even_after_the_volumes_are_gone() {
+fn records_of_0_3_ask_if_the_chain_has_other_snapshots_even_after_a_removal() {
     let mut world = two_sets();
     let recorded = chosen(&world);
     let masters = world.records.clone();
@@ -159,7 +159,8 @@ fn records_of_0_3_name_the_last_backups_even_after_the_volumes_are_gone() {
     world.change(Change::Remove { id: id(PROJECT), deletes_data: true });
     world.run(60.0);
 
-    assert_eq!(chosen(&world), recorded);
+    let question = choose(&world, &id(PROJECT)).unwrap_err().to_string();
+    assert!(question.contains(&format!("--snapshot {}", recorded.1[0].1)), "{question}");
 }
 
 #[test]
